@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Diagnostic, Message, Packet
 
 __version__ = "0.1.0"
-__path__.append(f"{__path__[0]}/_moved")  # released module names keep importing
+__path__.append(f"{__path__[0]}/_moved")  # keeps the released module names importable
 
 __all__ = [
     "CaptureError",

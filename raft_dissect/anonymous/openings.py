@@ -77,7 +77,8 @@ class Openings:
             if opening.kind not in ("http", "upgrade"):
                 self._first = None
                 if opening.kind == "dqlite_client":
-                    # Mid-stream, a row with one integer looks the same, and the "header" would be its value.
+                    # Mid-stream, a result row with one integer looks like this opening, and copying a header would leak
+                    # its value.
                     self._found.append((self._start, first[: _PROTOCOL_WORD + _REQUEST_HEAD * self.has_start]))
                 elif opening.kind == "tls" and self.has_start:
                     self.is_tls = records.is_record(first)

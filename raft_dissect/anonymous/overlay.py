@@ -18,7 +18,7 @@ class Overlay:
 
     def __init__(self) -> None:
         self._data = bytearray()
-        self._starts, self._offsets, self._sizes = array("q"), array("q"), array("I")  # of each piece
+        self._starts, self._offsets, self._sizes = array("q"), array("q"), array("I")  # one element per piece
         self._runs = array("q")  # indexes of pieces that start before the previous one ends
 
     def put(self, position: int, data: bytes) -> None:

@@ -39,7 +39,7 @@ class Payloads:
     def __init__(self, identifiers: Identifiers) -> None:
         self._key = token_bytes()
         self._commands = Commands(identifiers)
-        # Any copy of an entry may be the sampled one, so all are written only at the end.
+        # Any copy of an entry may be the one that a report samples, so all copies are written at the end.
         self._notes = bytearray()
         self._blocks: deque[bytes] = deque()  # earlier notes, compressed because there may be millions
 

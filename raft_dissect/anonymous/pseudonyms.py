@@ -104,7 +104,7 @@ class Pseudonyms:
             return address
         if address.startswith(_MAPPED):
             return _MAPPED + self.host(address[len(_MAPPED) :])
-        if _is_ipv6_group(address):  # many of them embed a host's address or a network's prefix
+        if _is_ipv6_group(address):  # many multicast addresses embed a host's address or a network prefix
             prefix = SOLICITED_NODE if address.startswith(SOLICITED_NODE) else b"\xff\x12"
             return prefix + self._digest(address, len(address) - len(prefix))
         return self._hosts.get(address, bytes(len(address)))

@@ -146,7 +146,7 @@ class Streams:
 
     def _diagnostic(self, diagnostic: Diagnostic) -> None:
         stream, offset, malformed = diagnostic.stream, diagnostic.offset, diagnostic.malformed
-        if diagnostic.message is not None:  # the stream ended inside it
+        if diagnostic.message is not None:  # the stream ended inside this message
             self._message(diagnostic.message)
         elif stream is not None and offset is not None and malformed and malformed.part in ("protocol", "address"):
             self._broken_handshakes[stream.number] = offset, malformed.part

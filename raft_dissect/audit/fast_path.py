@@ -165,7 +165,7 @@ class FastPath:
 
     def end(self) -> None:
         """Leave the fast path on all connections, because an event other than a steady message has occurred."""
-        if self._ready or self._leaders:  # streams exist only together with a leader
+        if self._ready or self._leaders:  # without a leader there are no steady streams
             self._ready.clear()
             self._streams.clear()
             self._leaders.clear()

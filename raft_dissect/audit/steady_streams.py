@@ -49,7 +49,7 @@ _unpack_entry = struct.Struct("<QII").unpack_from
 _unpack_word = struct.Struct("<Q").unpack_from
 STALE = 16
 """The bit that is set in a message's kind if the message has nonzero unused bytes."""
-_NONE, _STALE = NONE, STALE  # C constants in the compiled form
+_NONE, _STALE = NONE, STALE  # C constants in the compiled build
 _KINDS = 32
 """An exclusive upper bound for all kinds."""
 

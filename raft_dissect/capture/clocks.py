@@ -102,7 +102,8 @@ def clock_differences(sources: Sequence[CaptureFile]) -> tuple[ClockDifference, 
     sources = [source for source in sources if source.size is not None and source.path != STANDARD_INPUT]
     files = [_File(source, _FEW) for source in sources]
     if next(_pairs(combinations(files, 2)), None) is None:
-        files = [_File(source, _MANY) for source in sources]  # traffic between followers may start later
+        # Read further, because traffic between followers may start late.
+        files = [_File(source, _MANY) for source in sources]
     return tuple(_compare(files))
 
 

@@ -159,7 +159,7 @@ def _row_records(rows: Sequence[Row]) -> list[Record]:
     records: list[Record] = []
     last = max(url, roles or 0, name or 0)
     for row in body:
-        # The second case may be truncated inside its last cell.
+        # In the second case, the file may be truncated inside its last cell.
         if len(row) <= last or len(row) == last + 1 < len(body[0]):
             raise ValueError(f"incomplete row {_quoted(','.join(row))}")
         records.append({key: row[column] for key, column in columns.items() if column is not None})

@@ -66,7 +66,8 @@ def pcapng_file(
     drops = b""
     for item in items:
         if isinstance(item, CaptureProblem):
-            drops += _record(interval(item)[0], encode_drop(item))  # it has to wait for an interface
+            # A drop record can be written only after an interface block.
+            drops += _record(interval(item)[0], encode_drop(item))
             continue
         if not isinstance(item, Packet):
             if process_link_type is not None:

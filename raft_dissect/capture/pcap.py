@@ -110,7 +110,7 @@ class PcapReader(RecordReader):
         columns.originals[row] = header.original
         columns.times[row] = header.seconds * SECOND_NS + header.fraction * records.fraction_ns
         end = self._take_rows(row + 1, buffer, position, items)
-        # The fraction of an unusual record can be a second or more.
+        # In an unusual record, the sub-second field can amount to a second or more.
         self._seconds = header.seconds
         return end
 

@@ -170,7 +170,7 @@ class PcapngReader(RecordReader):
         elif block_type == SECTION:
             self._open_section(buffer, start, stop)
         elif block_type == INTERFACE:
-            self._end_block(buffer, items)  # a second process ends the inference of events
+            self._end_block(buffer, items)  # events are inferred only while the file has a single process
             self._add_interface(buffer, start, stop)
         elif block_type == STATISTICS and (self._event_interfaces or buffer.find(_DROP_RECORD, start, stop) >= 0):
             self._take_record(buffer, start, stop, items)
@@ -243,7 +243,7 @@ class PcapngReader(RecordReader):
 
     def _take_record(self, buffer: bytes, start: int, stop: int, items: list[Item]) -> None:
         """Read the process event or the report of dropped packets in an Interface Statistics Block."""
-        from raft_dissect.capture.drops import decode_drop  # imported lazily: few files have any
+        from raft_dissect.capture.drops import decode_drop  # imported lazily: few files record drops
         from raft_dissect.capture.process_records import decode_record
 
         _check_body("an Interface Statistics Block", stop - start, self._layout.statistics.size)

@@ -104,7 +104,7 @@ class Capture:
         return self._items
 
     def _merged(self) -> Generator[Item, None, None]:
-        from raft_dissect.capture.clocks import clock_differences, corrected  # imported lazily: most are one file
+        from raft_dissect.capture.clocks import clock_differences, corrected  # imported lazily: rarely needed
 
         self.clocks = clock_differences(self._sources)
         items = [source.items() for source in self._sources]

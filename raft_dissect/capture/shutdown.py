@@ -54,7 +54,7 @@ class Shutdown:
 
     def lower_priority(self) -> None:
         """Lower the capture's CPU priority in favour of the servers, until shutdown. Call this before dropping root."""
-        import resource  # Windows lacks it
+        import resource  # not available on Windows
 
         self._nice = os.getpriority(os.PRIO_PROCESS, 0)
         limit = _RLIMIT_NICE_BASE - self._nice

@@ -74,7 +74,7 @@ class _NormalForm:
 
     def __init__(self) -> None:
         self._tokens: list[str] = []
-        self._blanks: list[str] = []  # before each token
+        self._blanks: list[str] = []  # the whitespace before each token
 
     def add(self, token: str, *, is_spaced: bool) -> None:
         tokens = self._tokens

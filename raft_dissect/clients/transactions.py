@@ -45,7 +45,7 @@ class TransactionTracker:
     def follow(self, statement: Statement) -> Transaction | None:
         """Apply the next statement, and return the transaction that it began, continued or ended."""
         if self.open is not None and self.open.ended is not None:
-            self.open = None  # a Raft entry has shown that it was rolled back
+            self.open = None  # a Raft entry has shown that the transaction was rolled back
         statements = statement.parts
         if statement.failure is not None:
             transaction = self._fail(statement, statement.failure, statements)
@@ -103,7 +103,7 @@ class TransactionTracker:
                 self.open.wrote = statement.request.place
             return self.open
         if verb in ("COMMIT", "END") or (verb == "ROLLBACK" and "TO" not in words):
-            self.open = self.open or self._begin(statement, None)  # it began before the capture
+            self.open = self.open or self._begin(statement, None)  # the transaction began before the capture
             return self._end("rolled_back" if verb == "ROLLBACK" else "committed", statement.ended)
         if verb == "RELEASE" and self.open is not None and self.open.savepoint == name:
             return self._end("committed", statement.ended)

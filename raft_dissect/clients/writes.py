@@ -85,7 +85,7 @@ class _Leader:
         while unclaimed and len(found) < most and unclaimed[0].sent.time_ns <= ended_ns:
             stored = unclaimed[0].stored
             if not stored or stored[0].time_ns > ended_ns:
-                break  # not committed yet, so it belongs to another client
+                break  # this entry is not committed yet, so it belongs to another client
             found.append(unclaimed.popleft())
         return found
 

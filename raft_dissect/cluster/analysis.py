@@ -187,7 +187,7 @@ class Analysis:
             self.replication.dropped()
 
     def _messages(self, messages: Sequence[Message]) -> None:
-        for message in messages:  # decode all first: one tight loop is kinder to the CPU cache
+        for message in messages:  # decode all first: one tight loop uses the CPU cache better
             self._share_term(message.fields)
         for message in messages:
             self._message(message)
@@ -333,7 +333,7 @@ class Analysis:
         """Return a time such that all earlier elections and leaderships are unchanged since the previous poll."""
         election, leadership = self.elections.first_rebuilt, self.leaders.first_rebuilt
         election_ns = end_ns if election is None else election.place.time_ns
-        # An ongoing leadership does not affect the time up to its start.
+        # An ongoing leadership cannot change the facts up to and including its first packet.
         return min(election_ns, end_ns if leadership is None else leadership.first.time_ns + 1)
 
     def _rejections(self, since_ns: int | None) -> tuple[Rejection, ...]:

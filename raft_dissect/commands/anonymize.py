@@ -46,7 +46,7 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.anonymous import Anonymizer  # lazy import: startup time
+    from raft_dissect.anonymous import Anonymizer  # imported lazily: start-up time
     from raft_dissect.capture.packet_files import pcap_file, pcapng_file
 
     _check(options)
@@ -112,7 +112,7 @@ class _Source:
 
     def __init__(self, files: Sequence[str]) -> None:
         self._files = files
-        self._of_process = bytearray()  # by packet
+        self._of_process = bytearray()  # one flag per packet
         self.link_types: set[int] = set()
         self.problems: list[CaptureProblem] = []
         self.has_process = False
@@ -158,7 +158,7 @@ def _unwrapped(items: Iterator[Item]) -> Iterator[Item]:
 
     Raises UnavailableError if tshark is required but missing, because anonymizing would discard every packet.
     """
-    from raft_dissect.capture.tshark.unwrapping import TsharkUnwrapper  # lazy import: startup time
+    from raft_dissect.capture.tshark.unwrapping import TsharkUnwrapper  # imported lazily: start-up time
 
     for first in items:
         if isinstance(first, PacketBlock):

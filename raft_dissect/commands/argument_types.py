@@ -85,7 +85,7 @@ def zone(text: str) -> tzinfo:
         offset = timedelta(hours=int(found[2]), minutes=int(found[3] or 0))
         if offset < timedelta(days=1):
             return timezone(-offset if found[1] == "-" else offset)
-    import zoneinfo  # lazy import: startup time
+    import zoneinfo  # imported lazily: start-up time
 
     try:
         return zoneinfo.ZoneInfo(text)

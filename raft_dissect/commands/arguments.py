@@ -38,7 +38,7 @@ class CommandParser(argparse.ArgumentParser):
         from raft_dissect.commands.guide import (
             examples_text,
             exit_codes_text,
-        )  # lazy import: startup time
+        )  # imported lazily: start-up time
 
         command = self.prog.split()[-1]
         return super().format_help() + exit_codes_text(command, _help_width()) + examples_text(command)
@@ -54,7 +54,7 @@ class ProgramParser(argparse.ArgumentParser):
     """The top-level parser, whose help groups the commands by task."""
 
     def format_help(self) -> str:
-        from raft_dissect.commands.guide import commands_text, examples_text  # lazy import: startup time
+        from raft_dissect.commands.guide import commands_text, examples_text  # imported lazily: start-up time
         from raft_dissect.commands.interface import summaries_of
 
         return super().format_help() + commands_text(summaries_of(self), _help_width()) + examples_text("")
@@ -64,7 +64,7 @@ class Version(argparse.Action):
     """Prints the version, and whether the hot path is compiled."""
 
     def __call__(self, parser: argparse.ArgumentParser, *_: object) -> NoReturn:
-        from raft_dissect.form import describe, module_names  # lazy import: startup time
+        from raft_dissect.form import describe, module_names  # imported lazily: start-up time
 
         print(f"raft-dissect {__version__} ({describe(module_names())})")
         parser.exit()
@@ -208,7 +208,7 @@ def period_of(options: argparse.Namespace) -> tuple[Moment | None, Moment | None
 
 
 def _last_time(options: argparse.Namespace) -> int | None:
-    from raft_dissect.capture.reader import last_time  # lazy import: startup time
+    from raft_dissect.capture.reader import last_time  # imported lazily: start-up time
 
     return None if options.follow else last_time(options.files)
 

@@ -60,7 +60,7 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.audit.builder import AuditBuilder  # imported late to keep start-up fast
+    from raft_dissect.audit.builder import AuditBuilder  # imported lazily: start-up time
     from raft_dissect.report.audit.words import Audited, fails, with_names
 
     if wants_each(options, ("--rules", "--explain", "--full", "--sarif", "--junit", "--trace")):

@@ -34,14 +34,14 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.content import ContentBuilder  # lazy import: startup time
+    from raft_dissect.content import ContentBuilder  # imported lazily: start-up time
     from raft_dissect.report.databases import database_records, databases_text
 
     load_members(options)
     at = moment_of(options.at, options) if options.at else None
     if options.extract is not None and not os.path.isdir(options.extract):
         os.mkdir(options.extract)
-    run: Run  # the builder asks it for the first packet's time, once there is a packet
+    run: Run  # assigned below; the builder reads its start time only after the first packet
     builder = ContentBuilder((lambda time_ns: time_ns > at.nanoseconds(run.begin_ns)) if at is not None else None)
     run = Run(options, analyzes=True, **builder.reading)
     for batch in run.batches():
@@ -80,7 +80,7 @@ def _extract(contents: Sequence[Content | None], folder: str) -> dict[tuple[int,
 
 def _write(database: Database, path: str) -> bool:
     """Write a database and return True, or report why it cannot be written."""
-    from raft_dissect.report.databases import state  # lazy import: startup time
+    from raft_dissect.report.databases import state  # imported lazily: start-up time
 
     if not database.is_whole:
         complain(f"{database.name} was not extracted: {state(database)}")
@@ -98,7 +98,7 @@ def _write(database: Database, path: str) -> bool:
 
 def _file_name(database: Database) -> str:
     """Percent-encode a database name, so that it cannot escape the output folder."""
-    from urllib.parse import quote  # lazy import: startup time
+    from urllib.parse import quote  # imported lazily: start-up time
 
     name = quote(database.name, safe=" +,=@")
     return name.replace(".", "%2E") if name in (".", "..") else name

@@ -37,7 +37,7 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.cluster import Analysis, Clusters  # lazy import: startup time
+    from raft_dissect.cluster import Analysis, Clusters  # imported lazily: start-up time
 
     begin, end = period_of(options)
     members = load_members(options)
@@ -73,7 +73,7 @@ def _polls(
     run: Run, clusters: Clusters[Analysis], folding: Folding | None
 ) -> Iterator[tuple[Sequence[ClusterEvent], int, bool]]:
     """Read the capture. For each tick, yield its events, its time, and whether it is the last tick."""
-    from raft_dissect.events import Watch  # lazy import: startup time
+    from raft_dissect.events import Watch  # imported lazily: start-up time
     from raft_dissect.events.driver import WatchDriver
     from raft_dissect.events.watch import TICK_NS
 
@@ -99,7 +99,7 @@ class _EventFilter:
         run: Run,
         clusters: Clusters[Analysis],
     ) -> None:
-        from raft_dissect.commands.server_filter import ServerFilter  # lazy import: startup time
+        from raft_dissect.commands.server_filter import ServerFilter  # imported lazily: start-up time
 
         self._begin, self._end, self._run, self._clusters = begin, end, run, clusters
         self._servers = ServerFilter(options)
@@ -121,7 +121,7 @@ class _EventFilter:
             end_ns = self._end.nanoseconds(self._run.begin_ns)
             events = [event for event in events if event.place.time_ns < end_ns]
         if self._servers and events:
-            from raft_dissect.cluster.subjects import is_about  # lazy import: startup time
+            from raft_dissect.cluster.subjects import is_about  # imported lazily: start-up time
 
             events = [event for event in events if is_about(event.fact, self._servers)]
         self.chosen += len(events)
@@ -139,7 +139,7 @@ class _EventFilter:
 def _line_maker(options: argparse.Namespace, run: Run) -> tuple[LineMaker, Folding | None]:
     """Return a function that formats a tick's events, and the object that collapses repeats (None for JSON)."""
     if options.json:
-        import json  # lazy import: startup time
+        import json  # imported lazily: start-up time
 
         from raft_dissect.report.events.records import EventRecords
 

@@ -31,7 +31,7 @@ def complain(line: str, code: int = DAMAGED) -> int:
     """Print a message on standard error, wrapped on a terminal, and return `code`."""
     lines = [f"raft-dissect: {escaped(line)}"]
     if sys.stderr.isatty():
-        from raft_dissect.report.text.terminal import wrapped  # lazy import: startup time
+        from raft_dissect.report.text.terminal import wrapped  # imported lazily: start-up time
 
         lines = wrapped(lines[0], shutil.get_terminal_size().columns, "")
     print(*lines, sep="\n", file=sys.stderr)

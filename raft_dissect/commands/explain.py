@@ -31,7 +31,7 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.commands.run import screen  # lazy import: startup time
+    from raft_dissect.commands.run import screen  # imported lazily: start-up time
 
     style, columns = screen()
     width = min(columns or _MAX_WIDTH, _MAX_WIDTH)

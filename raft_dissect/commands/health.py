@@ -130,7 +130,7 @@ def run(options: argparse.Namespace) -> int:
 
 def _read(options: argparse.Namespace) -> int:
     """Report the cluster's health as of the end of the capture files."""
-    from raft_dissect.commands.run import Run  # lazy import: startup time
+    from raft_dissect.commands.run import Run  # imported lazily: start-up time
     from raft_dissect.results.builder import ReportBuilder
 
     members = load_members(options)
@@ -139,7 +139,7 @@ def _read(options: argparse.Namespace) -> int:
     for batch in run.batches():
         builder.feed(batch)
     report = builder.report(run.dissection)
-    if options.nagios:  # its first line is either the error or the result
+    if options.nagios:  # a plugin's first line must be either the error or the result
         return run.finish() or _print(report, options, run.clock)
     code = _print(report, options, run.clock)
     return run.finish() or code

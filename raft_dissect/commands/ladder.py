@@ -77,7 +77,7 @@ def run(options: argparse.Namespace) -> int:
 def _highlight(options: argparse.Namespace) -> int | None:
     """Return the time of the most notable event in nanoseconds since the epoch, or None if all messages fit."""
     from raft_dissect.report.highlights import highlight_times
-    from raft_dissect.results.builder import ReportBuilder  # lazy import: startup time
+    from raft_dissect.results.builder import ReportBuilder  # imported lazily: start-up time
 
     run = Run(options)
     builder = ReportBuilder()

@@ -119,7 +119,7 @@ def run(options: argparse.Namespace) -> int:
     if options.rotate_files is not None and not (options.rotate_size or options.rotate_seconds):
         usage("--rotate-files requires --rotate-size or --rotate-seconds")
     detected = detect(options)
-    members = load_members(options, detected.members if detected else None)  # while root: cluster.yaml belongs to it
+    members = load_members(options, detected.members if detected else None)  # read before root is dropped
     try:
         with ExitStack() as stack:
             capture = stack.enter_context(open_source(options, detected, options.ring_size, clients=options.clients))
@@ -131,7 +131,7 @@ def run(options: argparse.Namespace) -> int:
             import_all((*_IMPORTED_LATER, *(_SCREEN if options.screen else ())))
             drop_privileges(options.user, is_loaded=not (options.screen or options.metrics))
             for view in metrics:
-                view.start()  # only now: capabilities are per thread, and an earlier thread would keep them
+                view.start()  # after the drop: capabilities are per thread, and an earlier thread would keep them
             writer = _writer(options, capture)
             code = _watch(options, capture, running, writer, metrics, key_log, members)
     except UnavailableError as error:

@@ -31,7 +31,7 @@ def load_members(options: argparse.Namespace, default: MemberList | None = None)
     """
     found = default
     if options.members is not None:
-        from raft_dissect.capture.member_files import read_members  # lazy import: startup time
+        from raft_dissect.capture.member_files import read_members  # imported lazily: start-up time
 
         found = read_members(options.members)
     if found is not None:

@@ -30,7 +30,7 @@ def add(commands: Commands) -> None:
 
 def run(options: argparse.Namespace) -> int:
     from raft_dissect.report.records import MessageRecords
-    from raft_dissect.report.text.lines import MessageLines  # lazy import: startup time
+    from raft_dissect.report.text.lines import MessageLines  # imported lazily: start-up time
 
     load_members(options)
     selection = selection_of(options)
@@ -53,7 +53,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _export(options: argparse.Namespace, run: Run, records: MessageRecords, selection: Selection) -> None:
-    from raft_dissect.report.tabular.messages import MESSAGES, message_table  # lazy import: startup time
+    from raft_dissect.report.tabular.messages import MESSAGES, message_table  # imported lazily: start-up time
 
     if options.csv or any(selection):
         matching = MessageFilter(selection, run, records)

@@ -85,7 +85,7 @@ def _via_temporary(path: str) -> Iterator[TextIO]:
         with open(target, "w", encoding="utf-8", newline="") as file:  # a device, or no temporary file is possible
             yield file
         return
-    from tempfile import NamedTemporaryFile  # lazy import: startup time
+    from tempfile import NamedTemporaryFile  # imported lazily: start-up time
 
     new: IO[str] = NamedTemporaryFile(  # noqa: SIM115 - closed below, before the rename
         "w",
@@ -152,7 +152,7 @@ def _is_our_parquet(path: str) -> bool:
 
 
 def _is_ours(head: bytes) -> bool:
-    from raft_dissect.report.tables import TABLES  # lazy import: startup time
+    from raft_dissect.report.tables import TABLES  # imported lazily: start-up time
 
     columns = head.partition(b"\n")[0].decode(errors="replace").rstrip("\r").split(",")
     is_table = len(columns) > 2 and any(
@@ -163,7 +163,7 @@ def _is_ours(head: bytes) -> bool:
 
 def write_private(path: str, parts: Iterable[bytes]) -> None:
     """Atomically create a file with mode 0600. Raises FileExistsError if the path exists."""
-    from tempfile import NamedTemporaryFile  # lazy import: startup time
+    from tempfile import NamedTemporaryFile  # imported lazily: start-up time
 
     with NamedTemporaryFile(dir=os.path.dirname(path) or os.curdir) as file:
         file.writelines(parts)

@@ -91,7 +91,7 @@ def _add_storage(group: argparse._ArgumentGroup) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.recorder.directory import MIN_SIZE  # start-up counts: each command imports what it needs
+    from raft_dissect.recorder.directory import MIN_SIZE  # imported lazily: start-up time
 
     for name, action in _ONLY_WITH.items():
         if getattr(options, name) and options.action != action:

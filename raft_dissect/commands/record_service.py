@@ -70,7 +70,7 @@ def record(options: argparse.Namespace) -> int:
         recorder = Recorder(capture, directory, _settings(options, members), running, _log)
         for view in metrics:
             view.recorder = lambda: recorder.state
-            view.start()  # only now: capabilities are per thread
+            view.start()  # only after root is dropped, because capabilities are per thread
         with ended_after(options.seconds, capture), _ended_by_signals(capture):
             _log(f"recording {', '.join(capture.files)} into {directory.path}")
             _run_loop(options, capture, recorder, metrics, running, members)

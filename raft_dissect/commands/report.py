@@ -64,7 +64,7 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.content.writes import SAMPLES  # lazy import: startup time
+    from raft_dissect.content.writes import SAMPLES  # imported lazily: start-up time
 
     members = load_members(options)
     watcher = _watcher(options)
@@ -93,7 +93,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _report(run: Run, watcher: Watcher | None, *, with_rows: bool) -> Report:
-    from raft_dissect.results.builder import ReportBuilder  # lazy import: startup time
+    from raft_dissect.results.builder import ReportBuilder  # imported lazily: start-up time
 
     builder = ReportBuilder(with_rows=with_rows)
     for batch in run.batches():
@@ -107,7 +107,7 @@ def _filtered(report: Report, options: argparse.Namespace, run: Run) -> Report:
     """Apply `--server` to a report."""
     if not options.server:
         return report
-    from raft_dissect.commands.server_filter import ServerFilter, filtered_report  # lazy import: startup time
+    from raft_dissect.commands.server_filter import ServerFilter, filtered_report  # imported lazily: start-up time
 
     selected = ServerFilter(options)
     filtered = filtered_report(report, selected)
@@ -119,7 +119,7 @@ def _filtered(report: Report, options: argparse.Namespace, run: Run) -> Report:
 def _print_report(report: Report, whole: Report, options: argparse.Namespace, run: Run) -> None:
     """Print `report`, which may be a filtered part of `whole`."""
     if options.json:
-        from raft_dissect.report.as_json import report_json  # lazy import: startup time
+        from raft_dissect.report.as_json import report_json  # imported lazily: start-up time
 
         pieces = report_json(report, run.clock)
         while text := "".join(islice(pieces, _PIECES)):
@@ -139,7 +139,7 @@ def _print_leader(report: Report, time_ns: int, as_json: bool, run: Run) -> None
     from raft_dissect.report.text.terminal import wrapped
 
     if as_json:
-        import json  # lazy import: startup time
+        import json  # imported lazily: start-up time
 
         print(json.dumps(leader_record(report, time_ns, run.clock)))
     else:
@@ -152,7 +152,7 @@ def _watcher(options: argparse.Namespace) -> Watcher | None:
         if begin or end:
             usage("--ladder-from and --ladder-to require --html")
         return None
-    from raft_dissect.report.html import Watcher  # lazy import: startup time
+    from raft_dissect.report.html import Watcher  # imported lazily: start-up time
 
     return Watcher(*(moment_of(text, options) if text else None for text in (begin, end)))
 

@@ -136,10 +136,10 @@ class Run:
 
         Piped input needs no special handling, because the same Ctrl-C stops the process that writes to the pipe.
         """
-        import signal  # lazy import: startup time
+        import signal  # imported lazily: start-up time
 
         usual: dict[int, Any] = {signal.SIGINT: signal.default_int_handler, signal.SIGTERM: signal.SIG_DFL}
-        # Leave signals alone that the parent process ignores, or that have a custom handler.
+        # Do not touch signals that the parent process ignores, or that have a custom handler.
         handled = [number for number, handler in usual.items() if signal.getsignal(number) is handler]
 
         def restore() -> None:
@@ -194,7 +194,7 @@ class Run:
         decryption = self.dissection.decryption
         if decryption is None:
             return FINE
-        from raft_dissect.tls.notices import no_secret_matches, remarks  # lazy import: startup time
+        from raft_dissect.tls.notices import no_secret_matches, remarks  # imported lazily: start-up time
 
         failed = decryption.required and no_secret_matches(decryption)
         for line in remarks(decryption):

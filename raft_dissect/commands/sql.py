@@ -51,7 +51,7 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.commands.statements import Statements  # lazy import: startup time
+    from raft_dissect.commands.statements import Statements  # imported lazily: start-up time
 
     if options.top and options.parquet is not None:
         usage("--parquet writes individual statements, and cannot be combined with --top")
@@ -70,7 +70,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _write_parquet(options: argparse.Namespace, run: Run, statements: Iterable[Statement | ClientGap]) -> None:
-    from raft_dissect.clients import Statement  # lazy import: startup time
+    from raft_dissect.clients import Statement  # imported lazily: start-up time
     from raft_dissect.report.tabular.statements import statement_table
 
     found = (item for item in statements if isinstance(item, Statement))
@@ -78,7 +78,7 @@ def _write_parquet(options: argparse.Namespace, run: Run, statements: Iterable[S
 
 
 def _print_each(options: argparse.Namespace, run: Run, statements: Iterable[Statement | ClientGap]) -> None:
-    from raft_dissect.clients import Statement  # lazy import: startup time
+    from raft_dissect.clients import Statement  # imported lazily: start-up time
     from raft_dissect.report.clients.keys import ClientRecords, csv_line
     from raft_dissect.report.clients.text import StatementLines
 
@@ -105,7 +105,7 @@ def _print_each(options: argparse.Namespace, run: Run, statements: Iterable[Stat
 
 
 def _print_top(options: argparse.Namespace, run: Run, statements: Iterable[Statement | ClientGap]) -> None:
-    from raft_dissect.clients import Statement  # lazy import: startup time
+    from raft_dissect.clients import Statement  # imported lazily: start-up time
     from raft_dissect.clients.groups import Groups
     from raft_dissect.report.clients.keys import GROUP, csv_line, group_record
     from raft_dissect.report.clients.text import top_lines, waited_for

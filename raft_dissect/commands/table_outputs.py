@@ -43,7 +43,7 @@ def prepare_parquet(options: argparse.Namespace, tables: Iterable[str]) -> None:
     """Create the folder of `--parquet`. Exit early if pyarrow is missing or a file must not be overwritten."""
     if options.parquet is None:
         return
-    from raft_dissect.report.tabular.records import require_pyarrow  # lazy import: startup time
+    from raft_dissect.report.tabular.records import require_pyarrow  # imported lazily: start-up time
 
     try:
         require_pyarrow()
@@ -56,7 +56,7 @@ def prepare_parquet(options: argparse.Namespace, tables: Iterable[str]) -> None:
 def export_table(options: argparse.Namespace, run: Run, name: str, table: Table) -> None:
     """Write a table to the `--parquet` directory, or print it as CSV if that option is not set."""
     if options.parquet is not None:
-        from raft_dissect.report.tabular.arrow import arrow_batches  # lazy import: startup time
+        from raft_dissect.report.tabular.arrow import arrow_batches  # imported lazily: start-up time
 
         export_batches(options, name, table.schema, arrow_batches(table))
         return
@@ -71,7 +71,7 @@ def export_table(options: argparse.Namespace, run: Run, name: str, table: Table)
 
 def export_batches(options: argparse.Namespace, name: str, schema: Schema, batches: Iterable[Any]) -> None:
     """Write Arrow batches into the folder of `--parquet`."""
-    from raft_dissect.report.tabular.arrow import write_parquet  # lazy import: startup time
+    from raft_dissect.report.tabular.arrow import write_parquet  # imported lazily: start-up time
 
     with whole_file(_path(options, name)) as file:
         write_parquet(file.buffer, schema, batches, {PARQUET_KEY: name})

@@ -36,7 +36,7 @@ def _changed(tree: Btree, old: set[Cell], *, was_seen: bool) -> Sequence[Cell]:
     changed = [cell for cell in cells if cell not in old]
     if was_seen or len(changed) < len(cells):
         return changed
-    return [tree.newest()]  # its other rows are unknown, and mostly old
+    return [tree.newest()]  # the table's other rows are unknown, and mostly old
 
 
 def _text(record: bytes, encoding: str) -> str | None:

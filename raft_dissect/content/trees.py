@@ -99,7 +99,7 @@ class Trees:
                 if first in others:
                     self._set_children(first, _chain(first, others))
         for number in others:
-            if number not in self._parents:  # it was freed
+            if number not in self._parents:  # the page was freed
                 self._set_children(number, ())
 
     def _set_children(self, number: int, children: Iterable[int]) -> None:

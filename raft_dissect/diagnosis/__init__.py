@@ -38,7 +38,7 @@ def diagnose(
     `files`, and `waited` holds the clients' slowest statements. `unreached`, `sealed` and `tls_ports` are ignored:
     `estimated` replaces them.
     """
-    # Imported late for startup time: the audit needs only some modules of this package.
+    # Imported lazily: the audit needs only some modules of this package.
     from raft_dissect.diagnosis.clocks import clocks_differ
     from raft_dissect.diagnosis.kinds import rank
 

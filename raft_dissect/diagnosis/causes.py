@@ -85,7 +85,7 @@ def _explains(cause: Finding, finding: Finding) -> bool:
     """Whether a finding is an effect of `cause`: it concerns the same server, and began during the cause."""
     if not set(cause.servers) & set(finding.servers):
         return False
-    if lasts(finding) and finding.kind not in _RECURRING:  # never hide it under a cause that is over
+    if lasts(finding) and finding.kind not in _RECURRING:  # never list an ongoing finding under a cause that has ended
         return cause.ended is None and finding.servers[0] in cause.servers
     if not cause.evidence or not finding.evidence:
         return True

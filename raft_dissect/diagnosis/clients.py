@@ -55,7 +55,7 @@ def _long_wait(name: ServerName, statement: Statement) -> Finding:
 
 def quoted(body: bytes) -> str:
     """Return the SQL of an observed request for use in a sentence, with its values redacted."""
-    from raft_dissect.clients.observed import sql_of  # imported late for startup time
+    from raft_dissect.clients.observed import sql_of  # imported lazily: start-up time
 
     sql = sql_of(body)
     return "a statement that was prepared before the capture" if sql is None else _shortened(sql.normal)

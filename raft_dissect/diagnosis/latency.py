@@ -120,7 +120,8 @@ def _measure(facts: ClusterFacts, pair: ReplicationFact, paths: _Paths) -> _Foll
     if seconds_between(pair.place, pair.last) < _MIN_SECONDS or worked_off_backlog(facts, pair):
         return None
     both = paths.get((pair.leader, pair.follower)), paths.get((pair.follower, pair.leader))
-    # Both are measured from the capture point. Times at that point lack the leader's side, which is added here.
+    # Both paths are measured from the capture point. Latencies at that point omit the path to the leader, which is
+    # added here.
     there, back = map(_round_trip, both)
     round_trip = Spread(there.samples, *(a + b for a, b in zip(there[1:], back[1:], strict=True)))
     is_lossy = any(path is not None and path.retransmissions > _LOSS_RATE * path.segments for path in both)

@@ -36,7 +36,7 @@ def failed_connections(facts: ClusterFacts) -> Iterator[Finding]:
     missing = {absence.server for absence in facts.absences if absence.kind != "hung"}
     for path in facts.paths:
         if path.receiver in missing:
-            continue  # its outage explains the failures
+            continue  # the server's outage explains the failures
         unanswered = path.unanswered if is_seen(facts, path.receiver) and not facts.one_way else 0
         failed = path.refused + unanswered
         if failed < _MIN_FAILURES:
@@ -143,7 +143,7 @@ def slow_network(facts: ClusterFacts) -> Iterator[Finding]:
         spread = path.round_trip_seconds
         if spread is None or spread.samples < MIN_RTT_SAMPLES:
             continue
-        had_outage = not missing.isdisjoint((path.sender, path.receiver))  # which explains a few late ACKs
+        had_outage = not missing.isdisjoint((path.sender, path.receiver))  # an outage explains a few late ACKs
         if spread.p50 >= HIGH_MEDIAN_RTT_SECONDS:  # the start is unknown, so cite the latest message
             yield high_round_trip(path.sender, path.receiver, spread, facts.last_seen(path.sender) or path.place)
         elif spread.p95 >= _HIGH_RTT_SECONDS and not had_outage:

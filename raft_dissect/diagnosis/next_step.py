@@ -76,7 +76,7 @@ def next_step(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) 
         if finding.kind in _OF_CLIENTS:
             steps.append(_action(finding))
         elif covered.isdisjoint(finding.servers):
-            # Only the finding shows whether the server that tries an old address is still a member.
+            # Only the finding's own text says whether the server that dials an old address is still a member.
             cause = None if finding.kind in ("server_moved", "handshakes_aborted") else _CAUSES.get(finding.kind)
             steps.append(f"{server(finding.servers[0])} {cause}" if cause else _with_reason(finding))
             covered.add(finding.servers[0])
@@ -93,7 +93,7 @@ def _spares_voters(finding: Finding, members: Quorum) -> bool:
     if finding.kind in _OF_CLIENTS:
         return False
     if len(members.voters) < FEW and finding.kind in (*_CATCH_UP_FAULTS, "lagging_follower"):
-        return False  # it is being promoted
+        return False  # the server is being promoted
     ends = finding.servers[:2] if len(finding.servers) == 2 else finding.servers[:1]
     return any(name in members.others for name in ends[: 2 if finding.kind in _OF_LINKS else 1])
 
@@ -127,7 +127,8 @@ def first_sentence(text: str) -> str:
 
 def _with_reason(finding: Finding) -> str:
     """Return a finding's statement without its evidence, followed by its advice."""
-    # A cause that is over counts as ongoing while one of its effects recurs, so that effect is the reason.
+    # A cause that has ended counts as ongoing while one of its effects recurs. In that case, give the effect as the
+    # reason.
     parts: tuple[Finding | Effect, ...] = (finding, *finding.effects)
     text = next((part.text for part in parts if part.ended is None and KINDS[part.kind].tracks_end), finding.text)
     return f"{first_sentence(text).partition(': ')[0]}: {first_sentence(finding.advice)}"

@@ -42,11 +42,11 @@ def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
     unfinished = {catch_up.follower: catch_up for catch_up in facts.catch_ups if catch_up.finished is None}
     for catch_up in facts.catch_ups:
         if catch_up.finished is None and catch_up is not unfinished[catch_up.follower]:
-            continue  # the next attempt continues it
+            continue  # the next attempt continues this catch-up
         if (catch_up.leader, catch_up.follower) not in requested:
             continue  # the capture has only the rejections, and would not show accepted entries
         if catch_up.finished is None and latest is not None and latest.leader != catch_up.leader:
-            continue  # its leader was deposed
+            continue  # the leader of this catch-up was deposed
         end = catch_up.finished or facts.end
         if catch_up.unread or end is None or seconds_between(catch_up.place, end) < _CATCH_UP_SECONDS:
             continue

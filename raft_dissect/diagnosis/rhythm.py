@@ -58,7 +58,7 @@ def stalling_followers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
     since_ns = max(leader.first.time_ns, evidence.since_ns, end_ns - _RECENT_NS)
     for name in _followers(leader, evidence):
         stalls = list(_stalls(name, leader.leader, since_ns, evidence))
-        # The pauses of a server that is cut off lie between its vote requests.
+        # A server that is cut off is silent between its vote requests; those pauses are not stalls.
         is_missing = any(absence.server == name and absence.ended is None for absence in facts.absences)
         is_campaigning = is_missing and any(election.candidate == name for election in facts.elections[-1:])
         if len(stalls) < _MIN_STALLS or is_campaigning or _is_disturbed(name, since_ns, facts):

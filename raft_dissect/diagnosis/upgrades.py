@@ -59,7 +59,7 @@ def pending_upgrades(facts: ClusterFacts, evidence: Evidence) -> Iterator[Findin
 
 def _members(response: bytes) -> list[_Member]:
     """Return the rows of a response, or no rows if the response did not fit into one segment."""
-    from raft_dissect.wire.client_codec import decode_response  # imported late for startup time
+    from raft_dissect.wire.client_codec import decode_response  # imported lazily: start-up time
 
     try:
         fields = decode_response(_ROWS, 0, response[_HEAD:])

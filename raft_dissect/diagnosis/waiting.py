@@ -58,7 +58,7 @@ def _blocking(
         return None
     if (resumed or evidence.end).time_ns < until_ns:
         return None
-    # The next heartbeat was not due yet, and the leader responded to nothing from then on.
+    # Find requests that arrived before the next heartbeat was due, and that the stalled leader did not answer.
     front = [
         wait
         for wait in waits
@@ -67,7 +67,7 @@ def _blocking(
     ]
     first_ns = next((wait.request.place.time_ns for wait in front if wait.request.place > gap.first), silent_ns)
     is_running = _is_running(evidence, name, silent_ns + PAUSE_NS + TOGETHER_NS // 4, resumed, front)
-    if not is_running:  # an unanswered request may never have arrived, or have met a paused process
+    if not is_running:  # an unanswered request may never have arrived, or the process may be paused
         front = [wait for wait in front if wait.answered is not None]
     suspects = (wait for wait in front if wait.request.place.time_ns <= first_ns + _QUEUED_NS)
     wait = next((wait for wait in suspects if _can_block(wait, is_running=is_running)), None)
@@ -97,7 +97,7 @@ def _can_block(wait: Wait, *, is_running: bool) -> bool:
 
     If a statement is usually fast, a paused process is the more likely explanation for the stall.
     """
-    from raft_dissect.clients.observed import sql_of  # imported late for startup time
+    from raft_dissect.clients.observed import sql_of  # imported lazily: start-up time
 
     sql = sql_of(wait.request.body)
     if not wait.is_execution:

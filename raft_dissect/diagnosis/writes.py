@@ -215,7 +215,7 @@ def _is_misdirected(facts: ClusterFacts, name: ServerName, run: FailureRun) -> b
 
 
 def _failing(facts: ClusterFacts, evidence: Evidence, episode: Sequence[tuple[FailureRun, ServerName]]) -> Finding:
-    from raft_dissect.clients.observed import failure_of  # imported late for startup time
+    from raft_dissect.clients.observed import failure_of  # imported lazily: start-up time
 
     first, latest = episode[0][0].first, _latest(episode)
     names = tuple(dict.fromkeys(name for _, name in episode))

@@ -24,7 +24,7 @@ class EstimatedCluster:
     """The events emitted so far for one estimated cluster, and its facts at the latest poll."""
 
     def __init__(self, facts: ClusterFacts) -> None:
-        from raft_dissect.events.findings import FindingEvents  # imported late to keep start-up fast
+        from raft_dissect.events.findings import FindingEvents  # imported lazily: start-up time
 
         self.facts = facts
         self.findings: FindingEvents = FindingEvents()

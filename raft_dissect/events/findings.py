@@ -111,9 +111,9 @@ class FindingEvents:
             if last is not None and last.ended is not None:
                 yield self._end(key, last, last.ended, cluster)
             elif is_blind(evidence):
-                continue  # it may have vanished only because packets were dropped
+                continue  # the finding may have vanished only because packets were dropped
             elif not KINDS[emitted.kind].tracks_end:
-                del self._open[key]  # it has left the history
+                del self._open[key]  # the finding has been evicted from the history
             elif not any(finding.ended is None and key[1] & set(finding.servers) for finding in found):
                 # A better explanation replaces a finding silently. Without one, the fault is over.
                 yield self._end(key, emitted._replace(ended=now), Place(now.time_ns, 0), cluster)

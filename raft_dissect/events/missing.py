@@ -88,7 +88,7 @@ class AbsenceEvents:
             if absence.ended is not None:
                 self._reported[absence.server] = reported._replace(ended=max(absence.ended, reported.ended))
                 return
-            # It was reported as back, but is still or again missing.
+            # The server was reported as back, but is still missing, or missing again.
             absence = absence._replace(begun=reported.ended, place=max(absence.place, reported.ended))
         if _lasts(absence, horizon, facts) and _is_reportable(absence, facts):
             self._reported[absence.server] = absence._replace(ended=None)
@@ -206,7 +206,7 @@ def _is_reportable(absence: Absence, facts: ClusterFacts) -> bool:
     if absence.kind == "gone":
         seen = facts.last_seen(absence.server)
         return absence.ended is not None or seen is None or seen.time_ns <= absence.begun.time_ns + _IN_FLIGHT_NS
-    if absence.kind == "cut_off":  # only while the leader is unchanged
+    if absence.kind == "cut_off":  # valid only while the leader is unchanged
         before, now = facts.leader_at(absence.place), max(facts.leaders, key=_last_of, default=None)
         return before is not None and now is not None and before.leader == now.leader
     if absence.kind not in ("hung", "unresponsive") or facts.estimated:

@@ -49,7 +49,7 @@ class Throttle:
                 self._losses.pop(topic_of(event), None)
         self._losses = {topic: due_ns for topic, due_ns in self._losses.items() if due_ns > now_ns}
         if self._level > _BURST:
-            # A recovery must be known before its loss is shown as lasting.
+            # Poll before a loss is due to be shown as lasting, so that a recovery is not missed.
             self._until_ns = min([now_ns + round((self._level - _BURST) * _DELAY_PER_EVENT_NS), *self._losses.values()])
 
     def until_ns(self) -> int:

@@ -201,7 +201,7 @@ class Watch:
             yield from self.estimated.poll(now_ns, self._complete_ns, is_last=is_last)
             return
         self.estimated.stop()
-        from raft_dissect.events.findings import FindingEvents  # imported late: `messages` does not need it
+        from raft_dissect.events.findings import FindingEvents  # imported lazily: `messages` does not need it
 
         for number, analysis in enumerate(analyses):
             state = self._clusters[analysis]
@@ -266,7 +266,7 @@ class Watch:
                 same = kind, number, *name
                 before_ns, emitted[same] = emitted.get(same, -1), time_ns
                 if time_ns <= before_ns:
-                    continue  # already emitted with a later place
+                    continue  # already emitted for a later packet
             self._pace.record_event(kind, key[0], time_ns)
             yield ClusterEvent(kind, place, fact, number)
 

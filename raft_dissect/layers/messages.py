@@ -176,7 +176,7 @@ class AppendEntriesResult(RaftMessage):
         if previous is None or rejected is None:
             return True
         if rejected:
-            return rejected - previous in (0, 1)  # a failed write names the first new entry
+            return rejected - previous in (0, 1)  # a failed write reports the index of the first new entry
         count = request.value("n_entries") or len(request.value("entries"))
         # The result of a heartbeat overtakes pending writes, so its index may be lower.
         return not is_stale and (not count or last is None or last >= previous + count)

@@ -63,7 +63,7 @@ def _take_request(pending: deque[RaftMessage], result: RaftMessage) -> RaftMessa
         return None
     request = pending[at]
     del pending[at]
-    if _is_acknowledged(request, result):  # results never follow that of a later write
+    if _is_acknowledged(request, result):  # earlier requests get no result once a later write is acknowledged
         for _ in range(at):
             pending.popleft()
     return request

@@ -26,7 +26,7 @@ def database_devices(processes: Iterable[str]) -> dict[int, str]:
     for pid in _pids(processes):
         with suppress(OSError):
             for descriptor in Path(f"/proc/{pid}/fd").iterdir():
-                with suppress(OSError):  # it was closed meanwhile
+                with suppress(OSError):  # the descriptor was closed meanwhile
                     folder, name = os.path.split(os.readlink(descriptor))
                     if _RAFT_FILE.fullmatch(name):
                         found[descriptor.stat().st_dev] = folder

@@ -101,7 +101,7 @@ class Directory:
     def _hand_over(self, top: int, uid: int, gid: int) -> None:
         found = os.fstat(top)
         if found.st_uid != 0:
-            return  # its owner could swap its entries while root works on them
+            return  # the folder's owner could replace its entries while root works on them
         if stat.S_IMODE(found.st_mode) == _PRIVATE_FOLDER and not os.listdir(top):
             os.fchown(top, uid, gid)
             return
@@ -120,7 +120,7 @@ class Directory:
             for folder in (self.path, self.ring, self.incidents, self.pending):
                 folder.mkdir(_PRIVATE_FOLDER, exist_ok=True)
             for folder in (self.ring, self.incidents, self.pending):
-                folder.chmod(_PRIVATE_FOLDER)  # which also fails for a folder of another user
+                folder.chmod(_PRIVATE_FOLDER)  # this also fails if another user owns the folder
             lock = os.open(self.ring, os.O_RDONLY | os.O_DIRECTORY)
         try:
             try:
@@ -154,7 +154,7 @@ class Directory:
         try:
             yield
         except OSError as error:
-            from raft_dissect.capture.interfaces.privileges import user_name  # only Linux has it
+            from raft_dissect.capture.interfaces.privileges import user_name  # Linux only
 
             user = user_name(os.geteuid())
             advice = (f"create a directory for the recorder: sudo install -d -m 700 -o {user} DIRECTORY",)
@@ -170,7 +170,7 @@ def on_disk(size: int) -> int:
 def folder_size(folder: Path) -> int:
     """Bytes that a folder and its files occupy."""
     total = _BLOCK
-    with suppress(OSError):  # it was removed meanwhile
+    with suppress(OSError):  # the file was removed meanwhile
         for entry in folder.iterdir():
             total += on_disk(entry.lstat().st_size)
     return total

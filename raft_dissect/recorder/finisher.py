@@ -99,7 +99,7 @@ class Finisher:
     def _start(self, name: str) -> None:
         bundle, parent = self._bundles.directory.pending / name, os.getpid()
         if not bundle.exists():
-            return  # it was deleted to make room
+            return  # the bundle was deleted to free space
         try:
             room = min(self._room, self._bundles.directory.space().usable)
             with warnings.catch_warnings():
@@ -147,7 +147,7 @@ def _child(bundle: Path, parent: int, room: int, zone: tzinfo) -> NoReturn:
     try:
         gc.freeze()  # a collection would copy every inherited page
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            signal.signal(number, signal.SIG_IGN)  # they go to the whole process group, and the parent decides
+            signal.signal(number, signal.SIG_IGN)  # signals reach the whole process group; the parent handles them
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
         os.closerange(3, os.sysconf("SC_OPEN_MAX"))
         manifest = read_manifest(bundle)

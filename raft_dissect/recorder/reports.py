@@ -48,7 +48,7 @@ def finish_bundle(bundle: Path, manifest: Manifest, room: int, zone: tzinfo) -> 
     manifest.files = {path.name: path.stat().st_size for path in sorted(bundle.iterdir()) if path.name != MANIFEST}
     manifest.write(bundle)
     folder = os.open(bundle, os.O_RDONLY)
-    os.fsync(folder)  # the rename that publishes it must not reach the disk first
+    os.fsync(folder)  # the rename that publishes the bundle must not reach the disk first
     os.close(folder)
 
 

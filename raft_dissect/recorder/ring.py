@@ -42,7 +42,7 @@ def read_segments(directory: Directory) -> list[Segment]:
     segments = []
     for path in sorted(directory.ring.iterdir()):
         if name := _NAME.fullmatch(path.name):
-            with suppress(FileNotFoundError):  # a running recorder has just deleted it
+            with suppress(FileNotFoundError):  # a running recorder has just deleted the file
                 occupied = on_disk(path.stat().st_size)
                 segments.append(Segment(path, int(name[1]), int(name[2]), extent_of(path), occupied))
     return segments
@@ -97,7 +97,8 @@ class Ring:
 
     def _append(self, chunk: Chunk) -> None:
         space, size = self._directory.space(), on_disk(chunk.extent.size)
-        # Near the reserve the ring stops growing. It stops turning only if others go on filling the disk.
+        # When free space nears the reserve, the ring stops growing. Recording stops only if other programs keep filling
+        # the disk.
         is_low_on_space = space.usable - size < space.reserve
         self._limit = min(self._limit, max(self.size, space.reserve // 2)) if is_low_on_space else self._max_size
         space.require(size)

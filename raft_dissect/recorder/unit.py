@@ -10,10 +10,10 @@ if TYPE_CHECKING:
 
 USER = "raft-dissect"
 CAPABILITIES = (
-    "CAP_NET_RAW",  # packets
-    *("CAP_BPF", "CAP_PERFMON", "CAP_SYS_RESOURCE"),  # the program in the kernel and its ring
+    "CAP_NET_RAW",  # to capture packets
+    *("CAP_BPF", "CAP_PERFMON", "CAP_SYS_RESOURCE"),  # for the eBPF program and its ring buffer
     *("CAP_SYS_PTRACE", "CAP_DAC_READ_SEARCH", "CAP_SYS_ADMIN"),  # the server's sockets, files and network namespace
-    *("CAP_SETUID", "CAP_SETGID"),  # to give up all of these
+    *("CAP_SETUID", "CAP_SETGID"),  # to drop all of these privileges
 )
 _UNIT = """\
 # Save this as /etc/systemd/system/raft-dissect.service, then run:

@@ -193,7 +193,7 @@ class _Process:
             ("snapshots", self._snapshots()),
             ("catch-ups", self._catch_ups()),
         ):
-            lanes: list[tuple[int, int]] = []  # the end of its last slice, and its thread
+            lanes: list[tuple[int, int]] = []  # per lane: the end of its last slice, and its thread
             for slice_ in sorted(slices, key=lambda item: item[:2]):
                 lane = next((n for n, (end, _) in enumerate(lanes) if end <= slice_.begin_ns), None)
                 if lane is None:

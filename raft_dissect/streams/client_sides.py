@@ -62,7 +62,7 @@ class ClientSide:
         """The last message that was truncated at `MAX_BODY`, until it has been reported."""
         self._in_step = False  # whether the next byte is known to start a message
         self._head = b""  # incomplete header of the next message
-        self._begun = 0  # order of the packet with its first byte
+        self._begun = 0  # position in the capture of the packet with that header's first byte
         self._first: Place
         self._position = -1  # stream position of that byte
         self._message: ClientMessage | None = None  # the message whose body is being received

@@ -93,7 +93,7 @@ class ClientFramer(Framer):
     def _report_oversized(self, side: ClientSide, message: ClientMessage) -> None:
         side.oversized = None
         if side.connection.client is None:
-            return  # it may be another protocol
+            return  # the connection may carry another protocol
         what = "request" if side.connection.client is side else "response"
         length = len(message.body) + message.missing
         detail = f"a client {what} of {length:,} bytes is over the limit of {MAX_BODY >> 20} MiB: the rest is not read"

@@ -24,7 +24,7 @@ def new_direction(key: bytes, stream: Stream, options: FramerOptions, events: li
 def _kind_of_framer(options: FramerOptions) -> type[Framer]:
     if not options.clients:
         return Framer
-    from raft_dissect.streams.clients import ClientFramer  # imported late: few runs need it
+    from raft_dissect.streams.clients import ClientFramer  # imported lazily: few runs need it
 
     return ClientFramer
 

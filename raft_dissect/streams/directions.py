@@ -28,9 +28,9 @@ UNKNOWN = -1
 
 # Which segments of a direction the fast path may take.
 NOTHING = 0  # none
-NO_DATA = 1  # those without payload
-IN_ORDER = 2  # also those with the next bytes of the stream
-IGNORED = 3  # all but SYNs, and it skips them: the connection is on none of the selected ports
+NO_DATA = 1  # segments without payload
+IN_ORDER = 2  # also segments with the next bytes of the stream
+IGNORED = 3  # all but SYNs, which are then skipped: the connection is on none of the selected ports
 
 # The states of a framer.
 OPENING = 0  # waiting for the first bytes, which identify the protocol

@@ -274,7 +274,7 @@ class Engine:
             self._end(connection, "capture_end")
             connection.forget()
         self._fast.forget()
-        self._batch.begin(b"", 0)  # release the last block for the later stages
+        self._batch.begin(b"", 0)  # free the last block, so that later stages can reuse its memory
         return self._take_events()
 
     def _connections(self) -> dict[Connection, None]:
@@ -598,7 +598,7 @@ class Engine:
         there = new_direction(key, Stream(number, source, destination), self._options, self._events, place)
         back = new_direction(back_key, Stream(number + 1, destination, source), self._options, self._events, place)
         if self._options.clients:
-            from raft_dissect.streams.clients import join  # imported late: few runs need it
+            from raft_dissect.streams.clients import join  # imported lazily: few runs need it
 
             join(there.framer, back.framer, self._clients)
         if old is not None:

@@ -201,7 +201,7 @@ class FastPath:
         self._limit, self.every = limit_ns, every_ns
         self._until = tick_ns if self._heartbeats.senders else limit_ns
 
-    def run(self, block: PacketBlock, batch: MessageBatch) -> int:  # noqa: C901 - calls cost more than all it does
+    def run(self, block: PacketBlock, batch: MessageBatch) -> int:  # noqa: C901 - calls would dominate its cost
         """Process the packets of a block into a batch, and return the index of the first unprocessed packet."""
         slow = self._slow
         begin, end = block.begin, block.end
@@ -319,7 +319,7 @@ class FastPath:
                     peer.end_timing(time_ns)
             host = direction.host
             host.last_seen_ns = time_ns
-            if direction.usual_flags:  # a synthesized packet does not show that it reached the wire
+            if direction.usual_flags:  # a synthesized packet does not prove that the data reached the wire
                 host.activity.note(time_ns, frame + index, block.file)
             if not host.back_ns:
                 host.back_ns = time_ns
@@ -566,7 +566,7 @@ class FastPath:
                     break
                 if fourth:
                     if self._keep_payload:
-                        break  # the framer keeps payloads
+                        break  # only the framer can retain payloads
                     if self.samples is not None:
                         if self.samples.room:
                             break

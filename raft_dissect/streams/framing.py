@@ -101,7 +101,7 @@ class Framer(FramerState):
         self._sought: Search | None = None
         self._accepted_until = 0  # messages before this position are accepted even if suspicious
         self._must_verify = False  # whether the next message must be verified before it is parsed
-        self._judged = 0  # bytes of its header that have been checked
+        self._judged = 0  # header bytes of that message that have been checked
         self._held = False  # whether the current message awaits confirmation by what follows
         self._gaps = Gaps(stream, events)
         self._quiet = False  # whether framing was lost only to snaplen truncation
@@ -238,7 +238,7 @@ class Framer(FramerState):
         self._search.cut_end = -1
         self._decide(0)
         if self.state == PAYLOAD and self._held and self.message is not None:
-            # Nothing follows that could contradict it.
+            # No bytes follow that could contradict the held message.
             self._held = False
             self._found(self.message.first, self.message.offset, PAYLOAD)
         self._gaps.not_found(self._search.skipped + len(self._buffer))

@@ -85,7 +85,7 @@ class Reassembly(ReassemblyState):
         self._reference = _UNKNOWN  # the highest position received, for unwrapping
         self._pending = _NO_CHUNKS  # ordered by position
         self._damaged: Chunk | None = None  # has a wrong checksum; used only if no good copy arrives
-        self._has_reliable_checksums = True  # some network cards coalesce segments and keep the checksum of one
+        self._has_reliable_checksums = True  # some NICs coalesce segments without fixing the checksum
         self._before: Place | None = None  # the last packet before the first hole
         self._longest = 0  # bytes of the longest chunk that was ever queued
         self.framer: FramerState | None = None
@@ -153,7 +153,7 @@ class Reassembly(ReassemblyState):
     def _first_from(self, position: int) -> int:
         """The index of the first queued chunk at or after a position."""
         low, high = 0, len(self._pending)
-        middle = high - 2 if high > 2 else 0  # behind a lost packet, each new one belongs at the end
+        middle = high - 2 if high > 2 else 0  # after a loss, new chunks usually belong at the end
         while low < high:
             chunk = self._pending[middle]
             if chunk.position < position:
@@ -237,7 +237,7 @@ class Reassembly(ReassemblyState):
         if chunk is None:
             return False
         if self.acknowledged >= chunk.end:
-            self._has_reliable_checksums = False  # the receiver has accepted it
+            self._has_reliable_checksums = False  # the receiver accepted the chunk despite its checksum
         self._deliver(chunk, None)
         self._drain()
         return True

@@ -69,7 +69,7 @@ def _effect(body: bytes) -> int:
     if effect == _ROLLBACK and b"TO" in text.split():
         return _OTHER
     if first is not None and first[1] in (b"CREATE", b"DROP") and b"EXISTS" in text.split()[:6]:
-        return _OTHER  # it may do nothing, and then succeeds although the database is locked
+        return _OTHER  # the statement may be a no-op, which succeeds even if the database is locked
     if effect != _BEGIN:
         return effect
     begin, _, rest = text.rstrip(b"; \t\r\n").partition(b";")
@@ -117,7 +117,8 @@ def _is_request(direction: Direction, segment: bytes) -> bool:
         return False
     if direction.connection.client is not None:
         return direction.connection.client is direction
-    # Responses have the same type numbers. A server never sends a head alone, and its DB and EMPTY have one word.
+    # Responses use the same type numbers as requests. But a server never sends a header in its own segment, and its DB
+    # and EMPTY responses are one word long.
     is_certain = len(segment) == _HEAD or (type_ in (_PREPARE, _EXEC_SQL) and words > 1)
     return is_certain or direction.stream.source.port > direction.stream.destination.port
 
@@ -184,7 +185,7 @@ class ClientTurns:
     def _recognise(self, direction: Direction, data: bytes, at: int, stop: int) -> None:
         """Examine the first segment of a turn on a connection that is not known to belong to a client."""
         if direction.framer.kind == "tls":
-            direction.sent_last = direction.peer.sent_last = True  # permanently
+            direction.sent_last = direction.peer.sent_last = True  # both flags stay set from now on
             return
         if data.startswith(_PROTOCOL, at, stop):
             at += _HEAD
@@ -226,7 +227,8 @@ class ClientTurns:
     def _waited(self, session: Session, direction: Direction) -> bool:
         wait = session.wait(direction.last)
         waited_ns = direction.last_ns - session.asked_ns
-        # A replay explains little if the start of the connection is missing, so then only long waits are worth it.
+        # Reparsing a wait explains little if the start of the connection is missing, so in that case record only long
+        # waits.
         if waited_ns >= self._long_wait and (direction.connection.client is not None or waited_ns >= _LONG_NS):
             self._long_wait = 2 * waited_ns
             self.waits.append(ClientWait(direction.stream, wait.request.place, direction.last))

@@ -54,7 +54,7 @@ class JoinedCapture(Capturing):
     def __init__(self, interfaces: LiveCapture, processes: Sequence[str], ring_size: int, clients: bool) -> None:
         names, file = interfaces.names, len(interfaces.files)
         self._interfaces = interfaces
-        # libpcap reads only files with one link type, so the packets of processes take that of the interfaces.
+        # libpcap reads only files with one link type, so process packets use the link type of the interfaces.
         link_type = min(interfaces.link_types, default=LINK_ETHERNET)
         self._carrying = PlaintextMerger(names.received, file, link_type)
         self._reader = ProcessReader(

@@ -30,7 +30,7 @@ _ADVICE = ("a key log has lines such as CLIENT_RANDOM <hex> <hex>; see `raft-dis
 
 def _decoder_of(data: bytes) -> codecs.IncrementalDecoder | None:
     """Return a decoder if the file starts with a UTF-16 byte order mark; otherwise None."""
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # PowerShell writes it
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # PowerShell writes UTF-16
         return codecs.getincrementaldecoder("utf-16")("replace")
     return None
 
@@ -78,7 +78,7 @@ class KeyLog:
         self._rest = b""
         self._decoder: codecs.IncrementalDecoder | None = None
         try:
-            self._file = open(path, "rb", buffering=0)  # noqa: SIM115 - until `close`
+            self._file = open(path, "rb", buffering=0)  # noqa: SIM115 - closed by `close`
         except OSError as error:
             raise self._unreadable(error) from error
         except ValueError as error:

@@ -225,7 +225,7 @@ class _Direction:
         while self.waiting:
             record = self.waiting[0]
             if not record.is_due(end) or self.next not in (None, record.place):
-                break  # it belongs to a later packet, or earlier plaintext was lost
+                break  # the record belongs to a later packet, or earlier plaintext was lost
             if (head := record.split(end)) is not None:
                 record = head
                 self.waiting.insert(0, head)
@@ -240,7 +240,8 @@ class _Direction:
         if self.next is None:
             self.next = self._since = record.place
         end = record.place + record.size
-        # Plaintext without a packet lies after all packets so far, so their ACKs and retransmissions do not cover it.
+        # Plaintext without a captured packet is placed after all packets so far, so their ACKs and retransmissions do
+        # not cover it.
         self._marked = max(self._marked, self.seen, record.wire_end)
         self._positions.add(self._marked, end - self.next)
         self.next = end

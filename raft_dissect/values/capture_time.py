@@ -55,7 +55,8 @@ class RunningTime:
                     yield self._problem(changed)
                 yield item.shifted(self._ahead)
             elif isinstance(item, CaptureProblem) and item.time_ns is not None:
-                # Older packets can still follow a problem, so its time is no evidence of a clock change.
+                # A capture problem can be reported ahead of older packets, so its timestamp is no evidence of a clock
+                # change.
                 yield item._replace(time_ns=max(item.time_ns + self._ahead, self._now))
             else:
                 yield item

@@ -46,7 +46,7 @@ def install(tshark: str = "tshark") -> Path:
     NotLoadedError if tshark does not load the dissector, and OSError if the folder is not writable. The installation is
     rolled back before NotLoadedError is raised.
     """
-    from raft_dissect.wireshark.generate import script  # lazy import: startup time
+    from raft_dissect.wireshark.generate import script  # imported lazily: start-up time
 
     target = plugin_folder(tshark) / NAME
     before = target.read_bytes() if target.exists() else None

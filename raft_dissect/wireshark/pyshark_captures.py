@@ -6,8 +6,8 @@ import re
 import time
 from typing import TYPE_CHECKING, Any
 
-from lxml import objectify  # pyshark needs it
-from packaging.version import Version  # pyshark needs it too
+from lxml import objectify  # a dependency of pyshark
+from packaging.version import Version  # also a dependency of pyshark
 from pyshark.capture.capture import Capture, StopCapture
 from pyshark.capture.file_capture import FileCapture
 from pyshark.capture.live_capture import LiveCapture
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 _END = b"</packet>"
 _BEGIN = b"<packet>"
-_PARSER = objectify.makeparser(huge_tree=True, recover=True, encoding="utf-8")  # as pyshark makes it
+_PARSER = objectify.makeparser(huge_tree=True, recover=True, encoding="utf-8")  # pyshark's own settings
 _NOT_XML = bytes(set(range(0x20)) - set(b"\t\n\r"))
 _NOT_CHARACTERS = ("\ufffe".encode(), "\uffff".encode())
 _LUA_ERROR = re.compile(rb' name="_ws\.lua\.error" showname="([^"]*craft\.lua[^"]*)"')

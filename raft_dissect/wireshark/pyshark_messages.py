@@ -60,7 +60,7 @@ def _messages(packet: Any, layout: str | None) -> Iterator[ShownMessage]:
 
 
 def _layers(packet: Any) -> list[Any]:
-    from pyshark.packet.layers.xml_layer import XmlLayer  # lazy import: pyshark is slow to import
+    from pyshark.packet.layers.xml_layer import XmlLayer  # imported lazily: pyshark is slow to import
 
     layers: list[Any] = getattr(packet, "layers", None) or [None]
     if not all(isinstance(layer, XmlLayer) for layer in layers):

@@ -113,12 +113,12 @@ def _prepare(tshark: str) -> tuple[InstalledTshark, list[str]]:
     _check_pyshark()
     version = check_version(tshark)
     path = shutil.which(tshark)
-    assert path is not None  # it just ran
+    assert path is not None  # tshark has just run
     return InstalledTshark(path, version), _loading(tshark)
 
 
 def _check_pyshark() -> None:
-    from importlib.metadata import PackageNotFoundError, version  # lazy import: slow
+    from importlib.metadata import PackageNotFoundError, version  # imported lazily: slow
 
     try:
         found = version("pyshark")

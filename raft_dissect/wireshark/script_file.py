@@ -16,7 +16,7 @@ def path() -> Path:
 
     The file is in the user's cache folder, or else in a temporary folder. Raises OSError if neither is writable.
     """
-    from raft_dissect.wireshark.generate import script  # lazy import: `messages()` does not need it
+    from raft_dissect.wireshark.generate import script  # imported lazily: `messages()` does not need it
 
     content = script().encode()
     # The checksum keeps different versions from overwriting each other's file.
@@ -53,7 +53,7 @@ def _temporary_folder() -> Path:
 
     Raises PermissionError if other users can write to the folder, because tshark executes the scripts in it.
     """
-    from tempfile import gettempdir  # lazy import: slow
+    from tempfile import gettempdir  # imported lazily: slow
 
     folder = Path(gettempdir(), f"raft_dissect-{os.getuid()}")
     folder.mkdir(mode=0o700, exist_ok=True)

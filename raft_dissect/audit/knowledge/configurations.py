@@ -50,7 +50,7 @@ class Configurations:
         self._seen: dict[tuple[int, int | None, tuple[wire.ConfigurationServer, ...]], Configuration] = {}
         self._entries: dict[tuple[int, int], Configuration] = {}  # by index and term
         self._voters = Voters()
-        self._since = Voters()  # only the log since the last election, starting with the leader as sole voter
+        self._since = Voters()  # covers the log since the last election; initially the leader is the sole voter
         self.elected_term = -1
         """The term of the last election passed to `elected`."""
         self.latest: Configuration | None = None

@@ -144,7 +144,7 @@ class ClusterCoverage:
     def __init__(self) -> None:
         self._connections: dict[int, Coverage] = {}
         self._between: dict[int, dict[int, list[Coverage]]] = {}  # by sender and receiver
-        self._unknown: dict[int, Coverage] = {}  # those with an unidentified sender or receiver
+        self._unknown: dict[int, Coverage] = {}  # connections with an unidentified sender or receiver
         self._forgotten_ns: dict[tuple[int, int], int] = {}  # by server pair: when its last evicted connection closed
         self._forgotten_unknown_ns = _BEFORE_ALL_NS  # when the last evicted unidentified connection closed
         self.changes = 0
@@ -363,7 +363,7 @@ class ClusterCoverage:
             reason = _missing_on(coverage, term, began_ns, until)
             if reason is not None:
                 return reason
-        # A server uses one connection per peer, so one that stayed open rules out others.
+        # A server uses one connection per peer, so a connection that stayed open rules out uncaptured ones.
         if any(
             coverage.first.time_ns <= began_ns and (coverage.end is None or coverage.end >= until) for coverage in alive
         ):

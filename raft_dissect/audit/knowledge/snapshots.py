@@ -60,7 +60,7 @@ class Snapshots:
         self._pending: dict[tuple[int, int], list[SentSnapshot]] = {}
         self._last: dict[tuple[int, int], SentSnapshot] = {}
         self._leaders: dict[int, set[int]] = {}  # by follower: the leaders that sent it a snapshot
-        self._unfollowed: dict[tuple[int, int], list[SentSnapshot]] = {}  # those with no later AppendEntries yet
+        self._unfollowed: dict[tuple[int, int], list[SentSnapshot]] = {}  # snapshots not yet followed by AppendEntries
         self.any = False
         """Whether any snapshot has been seen. Until one has, callers need not pass in other messages."""
 

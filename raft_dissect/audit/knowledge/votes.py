@@ -105,7 +105,7 @@ class Votes:
     def __init__(self, connections: ClusterCoverage, order: Order) -> None:
         self._connections = connections
         self._order = order
-        self._rounds: dict[int, dict[tuple[int, bool], Round]] = {}  # by term, and candidate and pre-vote
+        self._rounds: dict[int, dict[tuple[int, bool], Round]] = {}  # by term, then by (candidate, pre-vote)
         self._forgotten = -1  # the highest term evicted from `_rounds` or `_granted`
         self._granted: dict[int, dict[int, list[VoteResponse]]] = {}  # by term and voter
         self._pre_granted: dict[tuple[int, int], int] = {}  # by voter and candidate: the lowest term

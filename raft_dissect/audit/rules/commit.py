@@ -139,7 +139,7 @@ class CommitRules(Group):
         self._releases: dict[int, tuple[int, int | None]] = {}  # by server: its last response's version, features
         self._tails: dict[int, _Tail] = {}
         self._highest: tuple[int, int, int, Place] | None = None  # commit index, leader, term
-        self._behind: tuple[int, int] = -1, -1  # the latest leader and term that began with a lower commit index
+        self._behind: tuple[int, int] = -1, -1  # the latest (leader, term) that started below the highest commit index
 
     def max_bypass_ns(self, step: Step) -> int | None:
         return None if step.coverage.number in self._claimed else NEVER_NS

@@ -148,7 +148,7 @@ class LivenessRules(Group):
         self._gaps: dict[tuple[int, int], _Gaps] = {}
         self._watches: dict[tuple[int, int], _QuorumWatch] = {}  # by leader and term
         self._ballots: dict[tuple[int, int], _Ballots] = {}  # by candidate and voter
-        self._early: dict[tuple[int, int], tuple[int, int, Place]] = {}  # responses by leader and follower
+        self._early: dict[tuple[int, int], tuple[int, int, Place]] = {}  # early responses, by leader and follower
 
     def max_bypass_ns(self, step: Step) -> int | None:
         if step.type != table.APPEND_ENTRIES:

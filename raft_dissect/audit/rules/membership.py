@@ -198,7 +198,7 @@ class MembershipRules(Group):
     def begin(self) -> None:
         self._former: dict[tuple[int, int], _FormerVoter] = {}  # by leader and term
         self._first_requests: dict[int, _FirstRequest] = {}
-        self._acks: dict[tuple[int, int], dict[int, _Acks]] = {}  # by leader and term, and follower
+        self._acks: dict[tuple[int, int], dict[int, _Acks]] = {}  # by (leader, term), then by follower
         self._snapshots: dict[int, _SnapshotAddresses] = {}  # by conf_index
 
     def install_snapshot(self, step: Step) -> None:
@@ -244,7 +244,7 @@ class MembershipRules(Group):
             index = previous + 1 + number
             if servers is None:
                 self.judge.skip_all("cut_short", COMMITTED_FIRST, ONE_AT_A_TIME, REACHABLE)
-                self._snapshots.clear()  # the truncated change may have other addresses
+                self._snapshots.clear()  # the cut-off configuration may have changed the addresses
                 continue
             change = _Change(step, leader, term, index, entry.term, servers)
             if leadership is None or leadership.terms.get(index) is None:
@@ -340,7 +340,7 @@ class MembershipRules(Group):
             about=(change.log_index, change.term),
         )
 
-    # Addresses.
+    # Addresses
 
     def _cannot_be_reached(
         self, step: Step, servers: tuple[wire.ConfigurationServer, ...]
@@ -378,7 +378,7 @@ class MembershipRules(Group):
             about=member.address,
         )
 
-    # Promotion.
+    # Promotion
 
     def _promoted(self, change: _Change) -> None:
         """Check each server that a newly seen change promotes to voter."""

@@ -322,7 +322,7 @@ class ResponseRules(Group):
             sure=certain and step.sure and leadership.sure,
             evidence=(first,),
             about=term,
-            cause=NO_DEFECT,  # B1 only covers entries that the follower already had
+            cause=NO_DEFECT,  # defect B1 covers only entries that the follower already had
         )
 
     def _ends_below_later(self, step: Step, sent: SentState, last: int) -> bool:

@@ -120,7 +120,7 @@ class TransferRules(Group):
         self._cut: dict[int, int] = {}  # by candidate: the term of its last request with truncated flags
         self._candidacies: dict[
             int, dict[int, bool]
-        ] = {}  # by candidate and term: whether disrupt_leader was in a real vote
+        ] = {}  # by candidate and term: whether a real vote request had disrupt_leader
 
     def request_vote(self, step: Step) -> None:
         if step.fields.get("disrupt_leader") or not step.whole:

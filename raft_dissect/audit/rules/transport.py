@@ -156,10 +156,10 @@ class TransportRules(Group):
         self._advertised: dict[int, tuple[str, Place]] = {}
         self._owners: dict[str, tuple[int, Place]] = {}
         self._directions: dict[int, int] = {}  # by connection: the stream that carries Raft
-        self._incomplete: set[int] = set()  # streams
+        self._incomplete: set[int] = set()  # streams with missing bytes
         self._reconnects = Reconnects()
         self._open: dict[int, Attempt] = {}  # by stream
-        self._storms: list[tuple[Storm, int | None, Endpoint]] = []  # their cause is known only at the end
+        self._storms: list[tuple[Storm, int | None, Endpoint]] = []  # causes are determined at the end
         self._listeners: dict[Endpoint, Coverage] = {}  # the latest connection to each endpoint
         self._host_servers: dict[str, set[int]] = {}
 

@@ -193,7 +193,7 @@ class VoteRules(Group):
             return
         other = others[0]
         if other.place > response.place or (other.place == response.place and other.candidate > candidate):
-            return  # reported at the later vote
+            return  # the violation is reported at the later vote
         self.judge.find(
             ONE_VOTE,
             response.place,

@@ -82,7 +82,7 @@ def find_servers() -> Scan:
         except PermissionError:
             denied.append(pid)
         except OSError:
-            continue  # it has exited
+            continue  # the process has exited
     return Scan(list(servers.values()), denied)
 
 
@@ -109,7 +109,7 @@ def inspect(pid: int, *, is_server: bool = False) -> LocalServer | None:
 
 def _descriptor_targets(pid: int) -> Iterator[str]:
     for descriptor in os.listdir(f"/proc/{pid}/fd"):
-        with suppress(FileNotFoundError):  # it was closed
+        with suppress(FileNotFoundError):  # the descriptor was closed
             yield os.readlink(f"/proc/{pid}/fd/{descriptor}")
 
 

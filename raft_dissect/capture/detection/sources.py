@@ -91,7 +91,7 @@ def _raft_ports(server: LocalServer, given: Collection[int] | None) -> list[int]
         return sorted({*(given or ()), *server.ports, *(port for _, port in server.member_addresses)})
     if given:
         return sorted(given)
-    # Without a list, the port is certain only if the server has no other, and connects to no other.
+    # Without a member list, the port is certain only if the server listens on and connects to just one port.
     own = set(server.ports)
     dialled = {ends.remote[1] for ends in server.sockets if ends.local[1] not in own}
     return server.ports if len(own | dialled) == 1 else None

@@ -158,7 +158,7 @@ class LiveCapture(Capturing):
             block = self._next_block(time.time_ns())
             if block is not None:
                 yield from self._in_order(block)
-                begun = time.monotonic()  # its analysis may have taken long
+                begun = time.monotonic()  # analyzing the block may have taken a long time
                 if self.shutdown.is_overdue:
                     break
             elif passed > _SETTLE_SECONDS and all(source.is_empty for source in self._sources):

@@ -95,7 +95,7 @@ class Ring:
             raise
         self._view = memoryview(self._memory)
         self._statuses = self._view.cast("I")[_STATUS_WORD::_BLOCK_WORDS]
-        # As in `CaptureFile.open`: lets the copies of the blocks reuse their memory.
+        # As in `CaptureFile.open`, raise glibc's mmap threshold so that block copies reuse their memory.
         bytes(_LARGE_BLOCK)
 
     def fileno(self) -> int:
@@ -171,7 +171,7 @@ class Ring:
             scan.run(begin)
             runs.append((before, scan.rows, scan.link_type))
         buffer = bytes(self._view[begin : begin + length])
-        # The kernel flags only some of the affected blocks, so the flag holds for one turn of the ring.
+        # The kernel flags only some of the affected blocks, so treat one full cycle of the ring as affected.
         self._losing = self._blocks if status & _LOSING else max(self._losing - 1, 0)
         is_short = self._losing or self._is_full
         self._next = (self._next + 1) % self._blocks

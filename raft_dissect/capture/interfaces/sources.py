@@ -152,7 +152,7 @@ class InterfaceSource(ABC):
         if self._numbers is None:
             return
         number = self._numbers.pop(ifindex, None)
-        if number is not None and number not in self._numbers.values():  # it may have been recreated
+        if number is not None and number not in self._numbers.values():  # the interface may have been recreated
             self._names.leave(number)
 
     def _check_up(self, device: Device) -> None:
@@ -197,7 +197,7 @@ class OneInterface(InterfaceSource):
         try:
             self.ring.bind(self.name)
         except CaptureError:
-            return  # it has been removed again
+            return  # the interface has been removed again
         self._device = device
         if self._promiscuous:
             self.ring.set_promiscuous(device.ifindex)

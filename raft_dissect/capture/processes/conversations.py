@@ -217,7 +217,7 @@ class Conversations:
         process = self._of(event.process)
         found = process.sockets.get(event.socket)
         if event.socket in self._forgotten:
-            self._mute(event.socket)  # another socket may have replaced it in the kernel's table
+            self._mute(event.socket)  # another socket may have replaced this one in the kernel's table
             return
         if found is None:
             found = process.sockets[event.socket] = _new_socket(event)
@@ -288,7 +288,7 @@ class Conversations:
         self._release(process, unix)
         unix.internal_calls = 0 if event.thread in process.tcp_threads else unix.internal_calls + 1
         if unix.tcp is None and unix.internal_calls > _MAX_INTERNAL_CALLS:
-            self._forget(process, unix)  # it is dqlite's own end
+            self._forget(process, unix)  # this is dqlite's end of the UNIX socket, not the proxy's
 
     def _pair(self, process: _Process, now: _TcpSocket | _UnixSocket, event: SocketEvent) -> None:
         """Pair two sockets if a thread writes to one of them the data that it has just read from the other."""
@@ -443,7 +443,7 @@ def _new_socket(event: SocketEvent) -> _TcpSocket | _UnixSocket:
 def _kind_of(unix: _UnixSocket, event: SocketEvent) -> _Kind | None:
     """Return whether a stream carries Raft, client traffic or something else; None while that is unknown."""
     if event.offset > len(unix.begin):
-        unix.is_new = False  # its first bytes were dropped
+        unix.is_new = False  # the socket's first bytes were dropped
     if unix.is_new:
         unix.begin = (unix.begin + event.data)[:_OPENING_SIZE]
         return _KINDS.get(wire.recognise(unix.begin).kind, "other")

@@ -74,7 +74,7 @@ def service_of(process: int) -> str:
 def is_running(process: int) -> bool:
     """Whether a process exists. This needs no privileges."""
     try:
-        os.kill(process, 0)  # signal 0 only checks
+        os.kill(process, 0)  # signal 0 only checks that the process exists
     except ProcessLookupError:
         return False
     except PermissionError:
@@ -93,7 +93,7 @@ def sockets_of(process: int) -> Iterator[OpenSocket]:
 
 def socket_inode(process: int, descriptor: int) -> int | None:
     """Return the inode of the socket behind a descriptor; None if it is not a socket."""
-    with suppress(OSError):  # it was closed
+    with suppress(OSError):  # the descriptor was closed
         target = os.readlink(f"/proc/{process}/fd/{descriptor}")
         if target.startswith(_SOCKET):
             return int(target[len(_SOCKET) : -1])

@@ -111,14 +111,14 @@ class Program:
         since = time.monotonic_ns()
         try:
             bpf.put(self._processes, struct.pack("=I", process), struct.pack("=Q", since), new_only=True)
-        except FileExistsError:  # it has just started, and is already traced
+        except FileExistsError:  # the process has just started, and is already traced
             return []
         found = []
         for known in sockets_of(process):
             self._found += 1
             key = _DESCRIPTOR.pack(process, known.descriptor)
             value = _SOCKET.pack(self._found, since, _UNIX if known.ends is None else _INET)
-            with suppress(FileExistsError):  # it has just been opened, and is already traced
+            with suppress(FileExistsError):  # the socket has just been opened, and is already traced
                 bpf.put(self._sockets, key, value, new_only=True)
                 if socket_inode(process, known.descriptor) == known.inode:
                     found.append(ExistingSocket(self._found, process, known.ends))

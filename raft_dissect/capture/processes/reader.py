@@ -196,10 +196,10 @@ class ProcessReader:
             return
         self._reported += count
         self._counted_at = time.monotonic()
-        self._losing_until_ns = time.monotonic_ns() + _LOSING_NS  # a hole shows only with a stream's next event
+        self._losing_until_ns = time.monotonic_ns() + _LOSING_NS  # a gap shows at a stream's next event
         self._shutdown.note_drop()
         first_ns, last_ns = self._program.take_loss_times()
-        first_ns, self._loss_ns = first_ns or self._loss_ns, last_ns  # 0 if it raced with the previous call
+        first_ns, self._loss_ns = first_ns or self._loss_ns, last_ns  # first_ns is 0 after a race with the last call
         detail = f"the kernel dropped {counted(count, 'system call')} of process {self.name}: its ring buffer was full"
         self._drops.add(dropped(self._file, count, self._clock_ns(first_ns), self._clock_ns(last_ns), detail))
 
@@ -228,7 +228,7 @@ class ProcessReader:
             self._lifecycle.attach(process, since_ns, ends, is_server=must_exist)
         except PermissionError as error:
             raise refused(self.name, error) from error
-        except OSError as error:  # it has exited
+        except OSError as error:  # the process has exited
             if must_exist:
                 raise CaptureError(str(process), "there is no such process") from error
 
@@ -250,7 +250,7 @@ class ProcessReader:
         """Measure the offset between the wall clock and the monotonic clock, which the kernel uses for event times."""
         before = time.monotonic_ns()
         ahead = time.time_ns() - before
-        is_exact = time.monotonic_ns() - before < _CLOCK_ERROR_NS  # otherwise it was preempted in between
+        is_exact = time.monotonic_ns() - before < _CLOCK_ERROR_NS  # otherwise this thread was preempted
         if (is_exact and abs(ahead - self._ahead_ns) > _CLOCK_ERROR_NS) or not self._ahead_ns:
             self._ahead_ns = ahead
             self._packets.newest_ns = 0

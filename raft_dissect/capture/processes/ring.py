@@ -63,7 +63,7 @@ class Ring:
             at = position & self._mask
             header = self._words[at // 4]
             if header & _IS_BUSY:
-                break  # it is being written
+                break  # the kernel is still writing this event
             length = header & _LENGTH
             if not header & _IS_DISCARDED:
                 records.append((at + _HEADER, length))

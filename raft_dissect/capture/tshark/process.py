@@ -72,7 +72,7 @@ class TsharkProcess:
         program = shutil.which(_PROGRAM)
         if program is None:
             raise TsharkError("it is required, but not installed", _ADVICE)
-        self._errors: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115 - until `close`
+        self._errors: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115 - closed by `close`
         self._process = _start(program, question, preferences, self._errors)
         stdin, stdout = self._process.stdin, self._process.stdout
         assert stdin is not None

@@ -60,7 +60,7 @@ class EstimatedAnalysis:
         own = (found for port, found in transfers if port in ports and found.leader in hosts)
         self._transfers = [found for found in own if found.follower in hosts or len(hosts) < FEW]
         self.hosts |= {str(found.follower) for found in self._transfers}
-        if not is_confirmed:  # without Raft traffic, the probes for a leader show who else is a member
+        if not is_confirmed:  # without Raft traffic, leader discovery requests reveal the other members
             routes = self._observations.all_routes()
             self.hosts |= {split(to)[0] for client, to, _ in routes if client in hosts and int(split(to)[1]) in ports}
 

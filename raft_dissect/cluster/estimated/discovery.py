@@ -74,7 +74,7 @@ class EstimatedClusters:
         if not found:
             return self._known
         from raft_dissect.cluster.estimated.analysis import (
-            EstimatedAnalysis,  # imported late for startup time
+            EstimatedAnalysis,  # imported lazily: start-up time
         )
 
         known, self._known = self._known, []
@@ -140,7 +140,7 @@ class EstimatedClusters:
 def _transfers(observations: Observations, traffic: EncryptedTraffic | None, end_ns: int) -> list[tuple[int, Backlog]]:
     if traffic is None:
         return []
-    from raft_dissect.cluster.estimated.backlogs import transfers  # imported late for startup time
+    from raft_dissect.cluster.estimated.backlogs import transfers  # imported lazily: start-up time
 
     return list(transfers(traffic, observations, end_ns))
 

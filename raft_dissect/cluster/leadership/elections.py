@@ -64,7 +64,7 @@ class Elections:
         self._leaders = leaders
         self._logs = logs
         self._rounds: list[Round] = []
-        self._latest: dict[tuple[Server, bool], dict[int, Round]] = {}  # by candidate and pre-vote, and by term
+        self._latest: dict[tuple[Server, bool], dict[int, Round]] = {}  # by (candidate, pre-vote), then by term
         self._open: dict[tuple[Server, Server], list[Request]] = {}
         self._groups: dict[tuple[Server, ...], tuple[Server, ...]] = {}  # interned tuples of voters
         self._votes: dict[Server, dict[int, Server]] = {}  # voter: the candidate that it voted for, by term
@@ -308,7 +308,7 @@ class Elections:
             return "unknown"
         if term > request.term:
             return "stale_term"
-        if not request.round.pre_vote and term < request.term:  # it did not adopt the higher term
+        if not request.round.pre_vote and term < request.term:  # the voter did not adopt the higher term
             return "unknown" if request.disrupts else "has_leader"
         at_once = message.place.time_ns - request.place.time_ns <= _LATE_NS
         return self._own_reason(request, voter, candidate, at_once)

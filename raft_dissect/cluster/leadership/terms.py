@@ -129,7 +129,7 @@ class Terms:
         received = self._received.get(sender, {}).get(term)
         if received is not None:
             return received[0]
-        # A term that it neither received nor campaigns for must have been persisted earlier.
+        # If the server neither received this term nor campaigns for it, it must have persisted the term earlier.
         return "restart" if sender in self._restarted else "unknown"
 
     def forget(self, before_ns: int) -> None:

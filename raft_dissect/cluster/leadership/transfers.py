@@ -184,7 +184,7 @@ class Transfers:
                 return first[1]
         if handover.terms:
             return None
-        # Its vote requests may be missing from the capture.
+        # The target's vote requests may be missing from the capture.
         first = self._trackers.leaders.first_of(handover.term + 1)
         if first is None or first[0].resolved is not handover.target.resolved:
             return None

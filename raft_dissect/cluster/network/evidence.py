@@ -51,7 +51,7 @@ class LifeSigns:
         """Return the last sign of life at or before the given time."""
         time_ns = min(time_ns, self._end_ns)
         found = None
-        for timeline in self._timelines:  # three times as fast as `max`, and each poll gets here many times
+        for timeline in self._timelines:  # three times as fast as `max`, and runs many times per poll
             place = timeline.last_until(time_ns)
             if place is not None and (found is None or place > found):
                 found = place
@@ -362,7 +362,8 @@ class Evidence:
         if common is None or len(common) != 1:
             return None
         name = common.pop()
-        # A switch floods the packets for a lost host to all others, so that every contact may end at that host.
+        # A switch floods packets for an unreachable host to all ports, so that host can be common to all captured
+        # traffic without being the capture point.
         return None if self._shows_refusal_without(name) else name
 
     def _shows_refusal_without(self, name: ServerName) -> bool:

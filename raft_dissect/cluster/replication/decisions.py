@@ -41,7 +41,7 @@ class Decisions:
         """The lowest undecided index."""
         self.changed: set[int] = set()
         """The indexes that were decided since the configuration facts were last rebuilt."""
-        # Index: leader log: (leader's term, entry's term).
+        # By index, then by leader log: (leader's term, entry's term).
         self._waiting: dict[int, dict[LeaderLog, tuple[int, int]]] = {}
         self._decided: dict[int, tuple[int, Place]] = {}
 

@@ -81,7 +81,7 @@ class AddressHistory:
         """
         server = self.on(host) if port is None else self.listener(Endpoint(host, port))
         if server is None and port is not None and any(address.endswith(f":{port}") for address in self._listeners):
-            occupant = self.on(host)  # a server that has only sent has no known address yet
+            occupant = self.on(host)  # a server that was seen only as a sender has no known address yet
             is_placed = occupant is None or any(
                 split(address)[0] != address and is_place(address) for address in occupant.addresses
             )

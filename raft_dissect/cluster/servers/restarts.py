@@ -74,7 +74,7 @@ class Restarts:
         self.left(stream, receiver, place)
         connections = self._of(sender)
         connections.open.discard(stream.number)
-        # A running server also closes a connection after its peer did, so that does not count.
+        # A running server also closes a connection after its peer did, so such a close is no evidence of an exit.
         if self._ended.pop(stream.number, place) >= place and reason == "fin":
             connections.closed.append(_ConnectionEnd(stream.destination, receiver, place))
             del connections.closed[:-_MAX_ENDED]
@@ -110,7 +110,8 @@ class Restarts:
         if stream.number not in connections.unsettled:
             return
         connections.unsettled.discard(stream.number)
-        # A reset is reported with a delay, so that the data before it is not lost. Compare places, not arrival order.
+        # A reset is reported with a delay, so that the data before it is not lost. Compare packet positions, not the
+        # order of the events.
         if connections.place is not None and place > connections.place:
             connections.place = None
         self._prove(connections)

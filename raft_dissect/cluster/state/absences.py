@@ -100,7 +100,8 @@ def _gone(outage: Outage, evidence: Evidence) -> Iterator[Absence]:
     gap = evidence.packets(name).gap_at(first.time_ns + thresholds.IN_FLIGHT_NS)
     if outage.is_up or gap is None:
         return
-    # A candidate behind a firewall also pauses for seconds. Only the link's recovery distinguishes the two.
+    # A candidate behind a firewall is also silent for seconds. Only the link's recovery distinguishes that from an
+    # outage of the server.
     is_pause = gap.until is not None and gap.until.time_ns - first.time_ns < thresholds.CAMPAIGN_NS
     if is_pause and (gap.since is None or outage.ended is None):
         return

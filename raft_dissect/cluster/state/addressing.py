@@ -131,7 +131,7 @@ def closed_ports(facts: ClusterFacts, evidence: Evidence) -> Iterator[ClosedPort
         first = refused.first_from(evidence.since_ns if accepted is None else accepted.time_ns)
         if first is None or last.time_ns - first.time_ns < thresholds.BLOCKED_NS:
             continue
-        # Its first and last messages in the capture may lie just inside the refusals.
+        # The server's first and last messages in the capture may fall just inside the period of refusals.
         inside = first.time_ns + thresholds.TOGETHER_NS, last.time_ns - thresholds.FOLLOWING_NS
         if next(evidence.process(name).gaps(*inside), None) is None:
             yield ClosedPort(name, first, last)

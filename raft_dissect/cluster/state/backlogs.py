@@ -111,7 +111,7 @@ def _trend(lags: Sequence[Lag]) -> float | None:
     recent = [lag for lag in lags if last_ns - lag.place.time_ns <= _TREND_NS]
     if not recent or last_ns - recent[0].place.time_ns < _MIN_TREND_NS:
         return None
-    from statistics import linear_regression  # imported late for startup time: few captures have a backlog
+    from statistics import linear_regression  # imported lazily: few captures have a backlog
 
     seconds = [(lag.place.time_ns - last_ns) / SECOND_NS for lag in recent]
     slope = linear_regression(seconds, [lag.entries for lag in recent]).slope

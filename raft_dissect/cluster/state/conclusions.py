@@ -86,7 +86,7 @@ def _is_overflow(loss: LinkFault, facts: ClusterFacts) -> bool:
 def _responses_are_stuck(silence: Silence, failed: Sequence[Outage]) -> bool:
     """Whether a silent follower did respond, but TCP could not deliver the responses to the leader."""
     link, shown_ns = (silence.follower, silence.leader), silence.place.time_ns
-    if silence.ended is not None:  # if the requests were held back too, the silence shows only when it ends
+    if silence.ended is not None:  # if the requests were delayed too, the silence is visible only once it ends
         shown_ns = min(shown_ns, silence.ended.time_ns - round(silence.seconds * 1e9) + thresholds.CAMPAIGN_NS)
     first_ns = shown_ns - thresholds.HUNG_NS
     return any(

@@ -118,7 +118,8 @@ class _Server:
         """Return the last refused connection if the server may have restarted unseen long before its absence ends."""
         if (ended or self._evidence.end).time_ns - refusal.time_ns <= thresholds.RECONNECT_NS:
             return None
-        # An interface shows the next connection of any client, and a leader keeps reconnecting.
+        # Recovery would be visible on an interface, which shows any client's next connection, or at the leader, which
+        # keeps reconnecting.
         return refusal if ended is not None or not (self._evidence.sees_tcp or self._is_at_its_leader) else None
 
     @cached_property

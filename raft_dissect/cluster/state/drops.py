@@ -53,7 +53,7 @@ def observed_absences(absences: Iterable[Absence], evidence: Evidence) -> Iterat
             yield absence
         elif observed := _observed(*period, evidence):
             first, last = observed
-            # A server counts as active throughout a hole in its stream, so one that hung would seem to be cut off.
+            # A server counts as active throughout a gap in its stream, so a hung server would seem to be cut off.
             is_unclear = (absence.kind, absence.evidence) == ("cut_off", "silence") and observed != period
             kind = "unresponsive" if is_unclear else absence.kind
             yield absence._replace(

@@ -95,7 +95,7 @@ def _no_connected_quorum(facts: ClusterFacts, gap: Leaderless, evidence: Evidenc
         return False
     failed = {absence.server for absence in members.missing if absence.kind in ("down", "gone", "hung")}
     if not members.all_vote:
-        # A leader that steps down after losing just two servers had at most four voters, and these were among them.
+        # If a leader steps down after losing just two servers, both were voters, and the cluster had at most four.
         leader = facts.leader_at(gap.first)
         lost = failed | {name for link in blocked if facts.vantage in link for name in link if name != facts.vantage}
         is_long = gap.last.time_ns - gap.first.time_ns >= thresholds.ELECTION_NS

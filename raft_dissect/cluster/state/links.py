@@ -96,7 +96,7 @@ def outages(failures: Iterable[Unreached], evidence: Evidence) -> list[Outage]:
         if failure.kind not in _FAILURES:
             continue
         found = by_link.setdefault((failure.sender, failure.receiver), [])
-        # A sender that gives up a connection soon tries to open another.
+        # A sender that abandons a connection soon tries to open another.
         since_ns = failure.place.time_ns - thresholds.BLOCKED_NS * (failure.kind == "unanswered")
         earlier = found.pop().failures if found and found[-1].overlaps(since_ns, failure.place.time_ns) else ()
         together = (*earlier, failure)
@@ -134,7 +134,7 @@ def _is_up(outage: Outage, evidence: Evidence) -> bool:
     ):
         return True
     if outage.receiver == evidence.vantage and outage.last > outage.first:
-        return True  # the capture runs on its host
+        return True  # the capture runs on the receiver's host
     packets = evidence.packets(outage.receiver)
     failed_ns = max(_last_failure_ns(failure, evidence.end) for failure in outage.failures)
     if seen := packets.within(outage.first.time_ns + thresholds.IN_FLIGHT_NS, failed_ns):

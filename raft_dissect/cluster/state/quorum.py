@@ -105,7 +105,7 @@ def _participants(facts: ClusterFacts) -> tuple[ServerName, ...]:
     sending = {server.name for server in facts.servers if server.first_seen is not None}
     addressed = {name for election in facts.elections for name in election.requests}
     addressed |= {absence.server for absence in facts.absences}
-    tried = {failure.receiver for failure in facts.unreached}  # missing, or else the old address of a server that moved
+    tried = {failure.receiver for failure in facts.unreached}  # missing servers, or a moved server's old address
     addressed |= {pair.follower for pair in facts.replication} - tried
     addressed |= {name for fault in facts.link_faults for name in (fault.sender, fault.receiver)}
     addressed |= {server.name for server in facts.servers if facts.estimated}

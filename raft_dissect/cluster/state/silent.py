@@ -65,7 +65,7 @@ class _Server:
         elif self._evidence.packets(self._name).within(first_ns, max(first_ns + thresholds.TOGETHER_NS, last_ns)):
             kind = "hung" if self._receives(begun, ended) else kind
         absence = Absence(self._name, kind, shown, begun, ended)
-        # An absence that `may_respond` will discard must keep its kind.
+        # `may_respond` discards absences by their kind, so do not change the kind of one that it will discard.
         is_starting = self._is_starting(asked or shown, ended or self._end) and not self.may_respond(absence)
         return absence._replace(kind="unresponsive") if is_starting else absence
 
@@ -76,7 +76,7 @@ class _Server:
         started = next(
             (gap.until for gap in reversed(list(gaps)) if gap.since and gap.until and gap.until < begun), None
         )
-        # A readable message proves that the start was complete. An encrypted one may be only the handshake.
+        # A plaintext message proves that start-up had finished. An encrypted record may be only the handshake.
         return started is not None and (self._facts.estimated or not self._raft.within(started.time_ns, begun.time_ns))
 
     def _receives(self, begun: Place, ended: Place | None) -> bool:
@@ -130,7 +130,8 @@ class _Server:
                 continue
             idle = self._working.gap_at(first.time_ns + thresholds.NEW_REQUEST_NS)
             asked = self._unanswered(evidence.raft_to(self._name), gap)
-            # If it still serves clients, only a new leader proves that its Raft thread hung, and not the link.
+            # If the server still serves clients, only a new leader proves that its Raft thread hung, rather than that
+            # the link failed.
             if asked is not None and (
                 (idle is not None and idle.until == gap.until) or self._was_replaced(first, idle)
             ):
@@ -230,7 +231,7 @@ class _Server:
         ]
         first = min(filter(None, asked), default=None)
         if first is not None and any(seen.leader == name and seen.last >= first for seen in self._facts.unseen_leaders):
-            return None  # the messages are responses to it: it is the leader, and its requests are unreadable
+            return None  # the server is the leader: these are responses to its unreadable requests
         # Inside TLS a connection with few records is not yet known to carry Raft, and may hold the response.
         is_doubtful = (
             first is not None
@@ -318,7 +319,8 @@ class _Server:
                 break
             if election.candidate == self._name and election.term > leader.term:
                 rounds.append(election.place)
-        # Only a capture at the leader shows its responses. One lost heartbeat or a restart explains a few rounds.
+        # Only a capture at the leader shows this server's responses. Elsewhere, require several rounds, because one
+        # lost heartbeat or a restart explains a few.
         is_addressed = self._evidence.raft_from(leader.leader, self._name).last_until(self._end.time_ns)
         least = 1 if is_addressed or facts.vantage == leader.leader else thresholds.MIN_REFUSALS
         if len(rounds) < least or self._end.time_ns - rounds[0].time_ns > thresholds.CAMPAIGN_NS:

@@ -59,7 +59,7 @@ def fields(sample: SampledMessage) -> list[FieldLine]:
 
 def _header(form: table.Form, sample: SampledMessage) -> Iterator[FieldLine]:
     header, at = sample.header, 0
-    size = 0  # of the variable-length part; an earlier field holds it
+    size = 0  # size of the variable-length part, read from an earlier field
     for field in form.fields:
         if field.kind == "entries":
             yield from _entries(header[at : at + size * table.ENTRY_LENGTH], at, size)

@@ -126,7 +126,7 @@ class History:
                 self._leader_spans.append(LeaderSpan(self._leader_seen_ns, None, None, is_unknown and leader is None))
             if not silent or leader is not None:
                 self._leader_spans.append(LeaderSpan(now_ns, leader, term, is_unknown and leader is None))
-        elif leader is None:  # later evidence decides about the whole gap
+        elif leader is None:  # the latest evidence applies to the whole leaderless span
             self._leader_spans[-1] = last._replace(is_unknown=is_unknown)
         if row is not None:
             self._leader_seen_ns = max(row.last_message_ns or row.seen_ns or 0, self._leader_spans[-1].begin_ns)

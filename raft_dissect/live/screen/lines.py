@@ -68,7 +68,7 @@ def header(picture: Picture, clock: Clock, paused: str, width: int) -> Text:
     left = cut(f" {amounts}  {names}", width - len(right) - 1)
     colour = (
         " red" if picture.ended else " yellow" if paused else ""
-    )  # so that an old picture is not taken for the present
+    )  # so that a stale display is not mistaken for the current state
     text = Text(left.ljust(width - len(right)) + right, style=f"reverse{colour}")
     text.stylize("bold", width - len(right))
     return text

@@ -54,7 +54,7 @@ def at_start(data: bytes, known: Parser | None, *, to_lower_port: bool) -> Parse
         return None
     if known in (clients.request, clients.response):
         return known
-    # Only Go's client sends a head alone. Otherwise requests and responses look alike.
+    # Only Go's client sends a request header in its own segment. Otherwise requests and responses look alike.
     return clients.request if to_lower_port or len(data) == _PROTOCOL_WORD else clients.response
 
 

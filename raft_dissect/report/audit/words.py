@@ -65,7 +65,7 @@ def with_names(audited: Audited, names: ServerNames) -> Audited:
 def level(finding: AuditFinding) -> Level:
     if finding.verdict != "observation":
         return finding.verdict
-    # A rule of severity error can also make observations.
+    # An observation is at most a warning, even if its rule has the severity `error`.
     return finding.severity if finding.severity != "error" else "warning"
 
 

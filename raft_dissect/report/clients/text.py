@@ -157,7 +157,7 @@ def fitted(sql: str, width: int | None) -> str:
     """Shorten a normalized statement by omitting column lists, so that tables and conditions stay visible."""
     if width is None or len(sql) <= width:
         return sql
-    # Each SELECT after the last FROM would search to the end of the text in vain, which is quadratic.
+    # Each SELECT after the last FROM would search to the end of the text without a match, which is quadratic.
     end = found.end() if (found := _TO_LAST_FROM.match(sql)) else 0
     return _INSERTED.sub(r"\1 (...)", _SELECTED.sub(r"\1 ... FROM", sql[:end]) + sql[end:])
 

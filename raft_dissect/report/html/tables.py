@@ -74,7 +74,8 @@ class Tables:
         """Yield the non-empty tables, ordered by topic."""
         shown = ESTIMATED if self._facts.estimated else SECTIONS
         sections = sorted(shown.items(), key=lambda item: TOPICS.index(item[1].topic))
-        filled = [(key, section, *self._rows(section)) for key, section in sections]  # rows get the anchors
+        # This also assigns the rows' anchors.
+        filled = [(key, section, *self._rows(section)) for key, section in sections]
         for key, section, rows, more in filled:
             title = section.title
             content = [table([head for _, head, _ in section.columns if head], rows, title)] if rows else []

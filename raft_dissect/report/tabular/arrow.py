@@ -66,7 +66,7 @@ def arrow_batches(table: Table) -> Iterator[Any]:
 
 def write_parquet(file: BinaryIO, schema: Schema, batches: Iterable[Any], metadata: dict[str, str]) -> None:
     """Write each batch as a row group."""
-    import pyarrow.parquet as pq  # lazy import: `Records` does not need it
+    import pyarrow.parquet as pq  # imported lazily: `Records` does not need it
 
     # Times, frames, offsets and indexes grow in small steps; text repeats.
     deltas = {name: "DELTA_BINARY_PACKED" for name, type_ in schema.items() if type_ in _INTEGERS}

@@ -91,7 +91,7 @@ class _Collector:
 
     def feed(self, batch: MessageBatch) -> None:
         informative = self._add(batch) if batch.rows else []
-        # Other events precede the message in whose row they are listed.
+        # `batch.others` lists each event with the row of the message that it precedes.
         ordered = [(row, 0, event) for row, event in batch.others] + [(row, 1, message) for row, message in informative]
         others = 0
         for row, is_message, event in sorted(ordered, key=lambda item: item[:2]):

@@ -71,7 +71,7 @@ class Records(Iterator[dict[str, Any]]):
         This is a generator so that nothing is consumed early: DuckDB opens one stream to get the schema, and another to
         read the data.
         """
-        from raft_dissect.report.tabular.arrow import arrow_batches  # lazy import: startup time
+        from raft_dissect.report.tabular.arrow import arrow_batches  # imported lazily: start-up time
 
         batches, self._batches = self._batches, None
         if batches is None:

@@ -174,7 +174,7 @@ class EncryptedLink:
         run.turns += is_turn
 
     def _burst(self, size: int, place: Place, time_ns: int, is_turn: bool) -> None:
-        # On a slow link the records of one message are far apart too, but none of them follows a pause.
+        # On a slow link the records of one message also start far apart, but with no idle time before them.
         if time_ns - self._last_ns > _BURST_PAUSE_NS and (is_turn or size < _MIN_CUT):
             if self._burst_bytes >= _MIN_BURST:
                 self._bursts.extend(self._current_burst())

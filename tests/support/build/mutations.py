@@ -1,9 +1,9 @@
 """An editable transcript of the messages in a capture, which can be written back as packets.
 
-    talk = transcript("s1-canon-0.18.1.pcap")
-    second = talk.find("AppendEntries", 1, sender=3, entries=1)
+    dialogue = transcript("s1-canon-0.18.1.pcap")
+    second = dialogue.find("AppendEntries", 1, sender=3, entries=1)
     second.set(prev_log_term=9)
-    analyze(talk.packets()), talk.frame(second)
+    analyze(dialogue.packets()), dialogue.frame(second)
 
 A transcript keeps every payload byte, and the time at which each message was completed. The TCP layer is regenerated:
 each connection is opened, acknowledged and closed as in the original. Retransmissions and other traffic are dropped.

@@ -1,9 +1,9 @@
 """Real captures with one injected fault each, so that every audit rule has a case that breaks it.
 
     @mutant("EL-02", "s7-canon-0.18.1-pv.pcap")
-    def second_vote(talk: Transcript) -> Utterance:
+    def second_vote(dialogue: Transcript) -> Utterance:
         "A voter grants its vote to a second candidate of the term."
-        return talk.find("RequestVoteResult", 13, vote_granted=0, pre_vote=0).set(vote_granted=1)
+        return dialogue.find("RequestVoteResult", 13, vote_granted=0, pre_vote=0).set(vote_granted=1)
 
 Each group of rules has one module. `tests/audit/test_mutants.py` audits every mutant, and `docs/reference/coverage.md`
 counts them.
