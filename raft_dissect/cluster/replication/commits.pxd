@@ -5,8 +5,6 @@ import cython
 from raft_dissect.cluster.replication.extents cimport Extent
 from raft_dissect.util.percentiles cimport Histogram
 
-cdef bint COMPILED
-
 
 cdef class Voters:
     cdef list _known

@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.replication.progress import Progress
     from raft_dissect.cluster.servers.registry import Server
 
-COMPILED = not __file__.endswith(".py")
 _FIRST_CAPACITY = 64
 _MAX_CAPACITY = 65536
 """Maximum number of entries per leader whose send times and sizes are retained. The oldest are overwritten."""
@@ -28,7 +27,7 @@ _NO_VOTERS: frozenset[int] = frozenset()
 
 
 def _column(room: int) -> list[int]:
-    return cast("list[int]", array("q", bytes(8 * room))) if COMPILED else [0] * room
+    return cast("list[int]", array("q", bytes(8 * room)))  # a list would take five times the memory
 
 
 class Voters:
