@@ -22,6 +22,9 @@ _TCP = 6
 _MAX_NESTING = 8
 """Maximum link, tunnel and label headers before the TCP header."""
 _TCP_HEAD = struct.Struct(">IIBB")
+_USUAL_HEADERS = struct.Struct(">12x3sxHHHxB2x12sIIBB")
+"""Ethernet, IPv4 without options, and TCP up to its flags."""
+_ETHERNET, _USUAL_IPV4, _USUAL_TCP_OFFSET = 1, b"\x08\x00\x45", 34
 _IPV4_HEADER = struct.Struct(">BBHHHBBH")
 _IPV6_HEADER = struct.Struct(">IHBB")
 _TTL = 64
@@ -173,6 +176,8 @@ def host_text(host: bytes) -> str:
 def decode_segment(packet: Packet) -> Segment | Fragment | str:
     """Return the packet's TCP segment or IP fragment, or a short reason why it has neither."""
     data, end = packet.data, packet.original_length
+    if packet.link_type == _ETHERNET and (usual := _usual_segment(data)) is not None:
+        return usual
     found: Segment | Fragment | Network | str = network_layer(packet.link_type, data)
     for _ in range(_MAX_NESTING):
         if isinstance(found, (str, Segment, Fragment)):
@@ -185,6 +190,18 @@ def decode_segment(packet: Packet) -> Segment | Fragment | str:
         else:
             found = below_network(data, offset, ethertype)
     return found if isinstance(found, (str, Segment, Fragment)) else "headers nested too deeply"
+
+
+def _usual_segment(data: bytes) -> Segment | None:
+    """A shortcut for TCP in an unfragmented IPv4 packet directly after an Ethernet header; None for anything else."""
+    if len(data) < _USUAL_HEADERS.size:
+        return None
+    kind, total, identification, fragment, protocol, key, sequence, ack, words, flags = _USUAL_HEADERS.unpack_from(data)
+    start, end = _USUAL_TCP_OFFSET + (words >> 4) * 4, 14 + total
+    if kind != _USUAL_IPV4 or protocol != _TCP or fragment & 0x3FFF or not _USUAL_TCP_OFFSET + 20 <= start <= end:
+        return None
+    fields = key, sequence, ack, flags, data[start:end], end - start, data, _USUAL_TCP_OFFSET, identification
+    return tuple.__new__(Segment, fields)  # twice as fast as the constructor
 
 
 def _ipv4(data: bytes, offset: int, original_length: int) -> Segment | Fragment | Network | str:

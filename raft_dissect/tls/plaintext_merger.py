@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import socket
 import struct
+from functools import lru_cache
 from heapq import heappop, heappush
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.capture.processes.packets import AROUND_RECORD, Packets
 from raft_dissect.streams.segments import ACK, FIN, RST, SYN, Segment, decode_segment, reverse_key
-from raft_dissect.tls.rewriting import Positions, rewritten
+from raft_dissect.tls.rewriting import Positions, rewritten_ip
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import ProcessEvent
 
@@ -326,7 +327,7 @@ class PlaintextMerger(Packets):
         for direction in list(self._unaligned):
             if direction.align(now_ns - _SETTLED_NS):
                 del self._unaligned[direction]
-        while self._queue and ((is_full := self.is_full) or is_set_back or self._queue[0][0] <= now_ns):
+        while self._queue and ((is_full := self._queued > MAX_QUEUED) or is_set_back or self._queue[0][0] <= now_ns):
             if self.count >= _BLOCK_PACKETS or self._size >= _BLOCK_BYTES:
                 yield from self._rest()
             until_ns, _, memory, item = heappop(self._queue)
@@ -389,12 +390,14 @@ class PlaintextMerger(Packets):
             and packet.time_ns < direction.ended_ns
             and not (segment.flags & RST and direction.ended_ns < NEVER_NS)
         ):
+            place = direction.place(segment.sequence)
             if segment.length:
-                for record in direction.unfit(direction.place(segment.sequence) + segment.length):
+                for record in direction.unfit(place + segment.length):
                     yield from self._synthesize(record)
-            yield from self._block(self.link_type, packet.file)
-            clear = _in_clear(direction, packet, segment)
-            self.add_ip(direction.interface, clear.time_ns, clear.data, clear.original_length - len(clear.data))
+            if self._link_type != self.link_type or self._file != packet.file:
+                yield from self._block(self.link_type, packet.file)
+            is_cut = len(packet.data) < packet.original_length
+            self.add_ip(direction.interface, packet.time_ns, _in_clear(direction, segment, place), int(is_cut))
 
     def _synthesize(self, record: _Record) -> Iterator[PacketBlock | ProcessEvent]:
         """Emit a process's record in a synthesized packet."""
@@ -431,10 +434,9 @@ class PlaintextMerger(Packets):
         return self.take(0, self._link_type, self._file)
 
 
-def _in_clear(direction: _Direction, packet: Packet, segment: Segment) -> Packet:
-    """Return the packet with its ciphertext replaced by plaintext."""
-    back, place = direction.back, direction.place(segment.sequence)
-    end = place + segment.length
+def _in_clear(direction: _Direction, segment: Segment, place: int) -> bytes:
+    """Return the IP packet of the segment at wire offset `place`, with its ciphertext replaced by plaintext."""
+    back, end = direction.back, place + segment.length
     begin, data = direction.next or 0, b""
     if end > direction.seen:
         data = direction.take_plaintext(end)
@@ -445,9 +447,10 @@ def _in_clear(direction: _Direction, packet: Packet, segment: Segment) -> Packet
         data = bytes(stop - begin)
     acknowledged = back.clear(back.place(segment.acknowledgement)) if segment.flags & ACK else 0
     fin = bool(segment.flags & FIN) and direction.ended_ns == NEVER_NS
-    return rewritten(packet, segment, direction.first + begin, back.first + acknowledged, data, fin=fin)
+    return rewritten_ip(segment, direction.first + begin, back.first + acknowledged, data, fin=fin)
 
 
+@lru_cache(maxsize=256)
 def _key(source: Address, destination: Address) -> bytes:
     """Return the key of a direction, in the format of `Segment.key`."""
     hosts = source[0], destination[0]

@@ -13,7 +13,8 @@ if TYPE_CHECKING:
     from raft_dissect.streams.segments import Segment
 
 _IPV4, _IPV6 = 228, 229
-_HOSTS_OF_IPV4 = 8
+_IPV4_KEY_LENGTH = 12
+_NUMBERS = struct.Struct(">II")
 _MASK = 0xFFFFFFFF
 _MAX_MARKS = 1024
 
@@ -59,8 +60,8 @@ class Positions:
         if at in (0, len(self._ends)):
             return self.clear(position)
         begin, end = self._ends[at - 1], self._ends[at]
-        first, last = self.clear(begin), self.clear(end)
-        return first + (last - first) * (position - begin) // (end - begin)
+        first, last = self._totals[at - 1], self._totals[bisect_right(self._ends, end, at) - 1]
+        return self.base + first + (last - first) * (position - begin) // (end - begin)
 
     @property
     def next(self) -> int:
@@ -72,13 +73,17 @@ def rewritten(
     packet: Packet, segment: Segment, sequence: int, acknowledgement: int, payload: bytes, *, fin: bool
 ) -> Packet:
     """Return the packet as raw IP, with a new payload and new sequence and acknowledgement numbers."""
+    data = rewritten_ip(segment, sequence, acknowledgement, payload, fin=fin)
+    cut = len(packet.data) < packet.original_length
+    link_type = _IPV4 if len(segment.key) == _IPV4_KEY_LENGTH else _IPV6
+    return Packet(data, packet.time_ns, link_type, len(data) + cut, packet.frame, packet.file)
+
+
+def rewritten_ip(segment: Segment, sequence: int, acknowledgement: int, payload: bytes, *, fin: bool) -> bytes:
+    """Like `rewritten`, but return only the packet's bytes."""
     start = segment.tcp
     header = bytearray(segment.packet[start : start + (segment.packet[start + 12] >> 4) * 4])
-    struct.pack_into(">II", header, 4, sequence & _MASK, acknowledgement & _MASK)
+    _NUMBERS.pack_into(header, 4, sequence & _MASK, acknowledgement & _MASK)
     header[13] = header[13] | FIN if fin else header[13] & ~FIN
     header[16:18] = b"\0\0"  # no checksum, as with checksum offload
-    hosts = segment.key[:-4]
-    data = ip_header(hosts, len(header) + len(payload), segment.identification) + header + payload
-    cut = len(packet.data) < packet.original_length
-    link_type = _IPV4 if len(hosts) == _HOSTS_OF_IPV4 else _IPV6
-    return Packet(data, packet.time_ns, link_type, len(data) + cut, packet.frame, packet.file)
+    return ip_header(segment.key[:-4], len(header) + len(payload), segment.identification) + header + payload

@@ -260,7 +260,10 @@ class Conversations:
         elif kind in (Kind.READ, Kind.WRITTEN):
             process.tcp_threads.add(event.thread)
             tcp.calls += not self.is_lossy
-            self._pair(process, tcp, event)
+            if tcp.conversation is None:
+                self._pair(process, tcp, event)
+            else:
+                process.threads.pop(event.thread, None)  # this call consumes the thread's previous read
             tcp.transferred[event.kind] = event.offset + event.whole
             if tcp.calls > _MAX_UNPAIRED_CALLS and tcp.conversation is None:
                 self._forget(process, tcp)

@@ -110,17 +110,19 @@ class Packets:
 
     def add(self, interface: int, time_ns: int, packet: bytes, original_length: int = 0) -> None:
         """Add a packet unchanged. `original_length` is its length before any truncation."""
-        columns, row = self._columns, self.count
+        columns, row, length = self._columns, self.count, len(packet)
         if row == columns.room:
             columns.grow()
         columns.starts[row] = self._size
-        columns.captured[row] = len(packet)
-        columns.originals[row] = max(original_length, len(packet))
+        columns.captured[row] = length
+        columns.originals[row] = max(original_length, length)
         columns.interfaces[row] = interface
-        self.newest_ns = max(self.newest_ns, time_ns)
-        columns.times[row] = max(time_ns, self.newest_ns - _OLDEST_NS)
+        if time_ns >= self.newest_ns:
+            columns.times[row] = self.newest_ns = time_ns
+        else:
+            columns.times[row] = max(time_ns, self.newest_ns - _OLDEST_NS)
         self._pieces.append(packet)
-        self._size += len(packet)
+        self._size += length
         self.count += 1
 
     def take(self, frame: int, link_type: int, file: int = 0) -> Iterator[PacketBlock | ProcessEvent]:

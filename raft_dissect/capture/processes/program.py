@@ -10,7 +10,6 @@ import struct
 import sys
 import time
 from contextlib import suppress
-from enum import IntEnum
 from resource import RLIM_INFINITY, RLIMIT_MEMLOCK, setrlimit
 from typing import Any, NamedTuple
 
@@ -33,8 +32,8 @@ _LOST, _FIRST_LOST, _LAST_LOST, _SKIPPED = _LOSSES = range(4)
 """The fields of `struct losses` in program.c."""
 
 
-class Kind(IntEnum):
-    """The kinds of events, as in program.c."""
+class Kind:
+    """The kinds of events, as in program.c. They are plain integers, because enum members are slow to look up."""
 
     READ = 0
     WRITTEN = 1
@@ -184,7 +183,7 @@ def _event(raw: memoryview) -> SocketEvent:
     """Parse a `struct event` of program.c. Its slot may be longer than its data."""
     fields = _EVENT.unpack_from(raw)
     size = fields[7]
-    return SocketEvent._make((*fields, bytes(raw[_EVENT.size : _EVENT.size + size])))
+    return tuple.__new__(SocketEvent, (*fields, bytes(raw[_EVENT.size : _EVENT.size + size]) if size else b""))
 
 
 def _linked(part: dict[str, Any], maps: dict[str, int]) -> bytes:
