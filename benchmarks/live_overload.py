@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from benchmarks.drills import storage
+from benchmarks.recorder.running import PROGRAM
 from tests.support.rig.go_dqlite import GoCluster
 from tests.support.rig.live_watching import shared_folder
 from tests.support.rig.network import EDGE
@@ -116,7 +117,7 @@ def _run(options: argparse.Namespace, cluster: GoCluster, folder: Path) -> Resul
     arguments = [part.format(folder=folder) for part in options.command]
     arguments += ["--process", str(leader.pid), "--clients", *(() if options.no_interface else ("-i", EDGE))]
     arguments += () if options.signal else ("--for", str(options.seconds))
-    command = [*cluster.network.command(_LEADER), sys.executable, "-m", "raft_dissect", *arguments]
+    command = [*cluster.network.command(_LEADER), *PROGRAM, *arguments]
     with _session(command, options, folder) as process:
         while process.poll() is None and not _has_started(process.pid, stays_root="root" in arguments):
             time.sleep(0.02)
@@ -156,8 +157,8 @@ def _session(command: Sequence[str], options: argparse.Namespace, folder: Path) 
 
 
 def _has_started(pid: int, *, stays_root: bool) -> bool:
-    """The command lowers its priority, and then drops root, just before --for starts to count."""
-    return os.getpriority(os.PRIO_PROCESS, pid) > os.nice(0) if stays_root else _status(pid, "NoNewPrivs") == 1
+    """The command becomes a batch process, and then drops root, just before --for starts to count."""
+    return os.sched_getscheduler(pid) == os.SCHED_BATCH if stays_root else _status(pid, "NoNewPrivs") == 1
 
 
 def _weigh(session: int, nice: int) -> None:

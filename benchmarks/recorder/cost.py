@@ -8,13 +8,14 @@ from __future__ import annotations
 import argparse
 import os
 import signal
+import subprocess
 import sys
 import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
-from benchmarks.recorder.running import detecting, encrypted_cluster, occupied, recorder
+from benchmarks.recorder.running import PROGRAM, detecting, encrypted_cluster, occupied, prioritize, recorder
 from raft_dissect.recorder.directory import Directory
 from raft_dissect.recorder.ring import read_segments
 
@@ -34,6 +35,7 @@ def main() -> int:
     parser.add_argument("options", nargs="*", help="after --: options for `record`")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the cluster is removed
+    subprocess.run([*PROGRAM, "--version"], check=True)
     latency = f"-latency={options.heartbeat / 1.5:.0f}ms"
     with TemporaryDirectory() as scratch, encrypted_cluster(latency) as cluster, TemporaryDirectory() as temporary:
         leader, folder, log = (
@@ -42,6 +44,7 @@ def main() -> int:
             Path(scratch, "log"),
         )
         with recorder(detecting(leader.pid, folder, *options.options), log) as process:
+            prioritize(process.pid)  # dropped packets would cost nothing
             time.sleep(5)
             idle, _ = _phase("idle", options.idle, lambda: time.sleep(60), process.pid, folder)
             load = f"pace {options.rate} 60"

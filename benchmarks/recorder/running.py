@@ -25,7 +25,8 @@ from tests.support.rig.waiting import wait_for
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-PROGRAM = [sys.executable, "-m", "raft_dissect"]
+PROGRAM = [sys.executable, "-I", "-m", "raft_dissect"]
+"""The installed program. Without -I, the uncompiled checkout in the working directory would shadow it."""
 _FILES = {"capture.pcapng.gz", "report.txt", "report.json", "report.html", "events.jsonl"}
 _START_SECONDS = 120
 
@@ -38,11 +39,11 @@ def encrypted_cluster(*options: str) -> Iterator[GoCluster]:
         tempfile.tempdir = before
         cluster.start(*options)
         for server in cluster.servers.values():
-            _prioritize(server.pid)
+            prioritize(server.pid)
         yield cluster
 
 
-def _prioritize(session: int) -> None:
+def prioritize(session: int) -> None:
     """Raise the weight of a session against the others."""
     with suppress(FileNotFoundError):
         Path(f"/proc/{session}/autogroup").write_text("-10")

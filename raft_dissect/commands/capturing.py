@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import argparse
+import os
 import sys
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from raft_dissect.commands.exits import USAGE, complain, usage
@@ -143,6 +145,17 @@ def _open_detected(sources: Sources, ring_size: int, clients: bool) -> tuple[Cap
             packets = open_interfaces(sources.interfaces, sources.ports, ring_size=ring_size, promiscuous=False)
             return packets, f"reading only its packets ({error.reason})"
     return both, "reading its process and its packets"
+
+
+def yield_to_servers() -> None:
+    """Make this thread, and those that it starts, batch threads: waking up, they do not preempt a server.
+
+    A higher nice value would starve the capture on a busy host. It would lose the evidence of the overload, and could
+    not even exit on time, because an unprivileged process cannot lower its nice value again.
+    """
+    with suppress(OSError):  # a sandbox may forbid it
+        if os.sched_getscheduler(0) == os.SCHED_OTHER:
+            os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
 
 
 def warn_of_silence(capture: Capturing) -> None:

@@ -18,6 +18,7 @@ from raft_dissect.commands.capturing import (
     open_source,
     seconds,
     warn_of_silence,
+    yield_to_servers,
 )
 from raft_dissect.commands.exits import DAMAGED, FINE, MISSING, complain, unavailable, usage
 from raft_dissect.commands.members import load_members
@@ -124,7 +125,7 @@ def run(options: argparse.Namespace) -> int:
         with ExitStack() as stack:
             capture = stack.enter_context(open_source(options, detected, options.ring_size, clients=options.clients))
             if options.process or detected:
-                capture.shutdown.lower_priority()
+                yield_to_servers()
             running = RunningTime()
             metrics = open_metrics(options, running, stack)  # the port may be privileged
             key_log = open_key_log(options)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.capture.errors import UnavailableError
 from raft_dissect.capture.interfaces.privileges import drop_privileges, wanted_identity
-from raft_dissect.commands.capturing import detect, import_all, open_source, warn_of_silence
+from raft_dissect.commands.capturing import detect, import_all, open_source, warn_of_silence, yield_to_servers
 from raft_dissect.commands.exits import FINE, complain, usage
 from raft_dissect.commands.live import ended_after, open_metrics
 from raft_dissect.commands.members import load_members
@@ -60,7 +60,7 @@ def record(options: argparse.Namespace) -> int:
     directory, running = Directory(options.dir), RunningTime()
     with ExitStack() as stack:
         capture = stack.enter_context(open_source(options, detected, _KERNEL_RING, clients=options.clients))
-        capture.shutdown.lower_priority()
+        yield_to_servers()
         capture.read_in_batches()
         metrics = open_metrics(options, running, stack)
         _become_user(options, directory)

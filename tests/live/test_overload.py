@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
 import time
 from typing import TYPE_CHECKING
 
@@ -155,13 +152,3 @@ def test_a_backlog_at_the_deadline_is_reported_as_dropped(source: str, monkeypat
             reported = sum(drop.size or 0 for drop in drops(capture.blocks()))
     assert capture.frame < 100
     assert reported == sum(counts.dropped for counts in capture.statistics()) > 0
-
-
-@needs_root
-def test_the_shutdown_runs_at_the_original_priority() -> None:
-    script = (
-        "import os; from raft_dissect.capture.shutdown import Shutdown; shutdown = Shutdown(); "
-        "shutdown.lower_priority(); print(os.nice(0)); shutdown.request(); print(os.nice(0))"
-    )
-    output = subprocess.run([sys.executable, "-c", script], capture_output=True, check=True, cwd=ROOT).stdout
-    assert [*map(int, output.split())] == [min(os.nice(0) + 10, 19), os.nice(0)]

@@ -45,9 +45,10 @@ def test_the_output_file_is_private_and_names_its_processes() -> None:
 
 
 @needs_root
-def test_the_traced_servers_have_the_higher_priority() -> None:
+def test_live_does_not_preempt_the_servers_but_keeps_its_share_of_the_cpu() -> None:
     with live("--process", str(os.getpid())) as process:
-        assert os.getpriority(os.PRIO_PROCESS, process.pid) > os.getpriority(os.PRIO_PROCESS, 0)
+        assert os.sched_getscheduler(process.pid) == os.SCHED_BATCH
+        assert os.getpriority(os.PRIO_PROCESS, process.pid) == os.getpriority(os.PRIO_PROCESS, 0)
 
 
 @needs_root
