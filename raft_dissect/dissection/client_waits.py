@@ -18,8 +18,12 @@ if TYPE_CHECKING:
     from raft_dissect.values import ClientWait, Endpoint
     from raft_dissect.values.client_activity import ClientActivity
 
-_MAX_BLOCKS = 4
-"""Maximum blocks of packets kept for replay, each of at most 1 MiB."""
+_MIN_BLOCKS, _MAX_BYTES = 4, 4 << 20
+"""The latest blocks of packets are kept for replay: this many, and more while they fit into this much memory.
+
+A block has up to 1 MiB, but only a few packets in a file that `live --process` or `record` wrote.
+"""
+_BLOCK_BYTES, _ROW_BYTES = 1000, 32
 _MAX_PACKETS = 10_000
 """Maximum packets replayed per capture, so that replays barely slow down a report."""
 _BEFORE_NS = 50_000_000
@@ -41,7 +45,8 @@ class LongWaits:
     def __init__(self, ports: Collection[int] | None) -> None:
         """`ports` are the Raft ports, as for the stream engine."""
         self._ports = ports
-        self._blocks: deque[PacketBlock] = deque(maxlen=_MAX_BLOCKS)
+        self._blocks: deque[PacketBlock] = deque()
+        self._bytes = 0
         self._left = _MAX_PACKETS
         self._statements: list[Statement] = []
 
@@ -49,7 +54,7 @@ class LongWaits:
         """Process the next block, and the waits that ended in it."""
         if self._left <= 0:
             return
-        self._blocks.append(_copy(block))
+        self._keep(_copy(block))
         for wait in waits:
             parts = self._between(wait.asked.time_ns - _BEFORE_NS, wait.answered.time_ns, _MAX_PACKETS + 1)
             self._left -= sum(map(len, parts))
@@ -68,6 +73,14 @@ class LongWaits:
             [*self._statements, *(statement_of(refusal) for refusal, _ in refusals)],
             Counter({refusal.request.stream.destination: times for refusal, times in refusals}),
         )
+
+    def _keep(self, block: PacketBlock) -> None:
+        blocks = self._blocks
+        self._bytes += _memory(block, blocks[-1] if blocks else None)
+        blocks.append(block)
+        while len(blocks) > _MIN_BLOCKS and self._bytes > _MAX_BYTES:
+            oldest = blocks.popleft()
+            self._bytes -= _memory(oldest, blocks[0])
 
     def _between(self, begin_ns: int, end_ns: int, most: int) -> list[PacketBlock]:
         """Return the packets between two times, limited to the last `most`."""
@@ -114,12 +127,16 @@ def _waited_for(wait: ClientWait, statements: Iterable[Statement]) -> Iterator[S
         yield statement._replace(locked_by=statement.locked_by or holder)
 
 
+def _memory(block: PacketBlock, neighbour: PacketBlock | None) -> int:
+    """Return the bytes that a block occupies, without its buffer if the neighbouring block shares it."""
+    is_shared = neighbour is not None and neighbour.buffer is block.buffer
+    return _BLOCK_BYTES + _ROW_BYTES * len(block) + (0 if is_shared else len(block.buffer))
+
+
 def _copy(block: PacketBlock) -> PacketBlock:
     """Return a copy of the block that stays valid after the reader advances."""
     size = len(block)
-    columns = PacketColumns()
-    while columns.room < size:
-        columns.grow()
+    columns = PacketColumns(size)
     for name in ("starts", "captured", "originals", "times"):
         getattr(columns, name)[:size] = getattr(block.columns, name)[block.begin : block.end]
     copy = PacketBlock(columns, 0, size, block.buffer, block.link_type, block.frame, block.file)

@@ -55,13 +55,13 @@ class PacketColumns:
 
     __slots__ = ("captured", "originals", "room", "starts", "times")
 
-    def __init__(self) -> None:
-        self.room = _CAPACITY
-        self.starts = column(_CAPACITY)
+    def __init__(self, room: int = _CAPACITY) -> None:
+        self.room = room
+        self.starts = column(room)
         """Offset of each packet in the buffer."""
-        self.captured = column(_CAPACITY)
-        self.originals = column(_CAPACITY)
-        self.times = column(_CAPACITY)
+        self.captured = column(room)
+        self.originals = column(room)
+        self.times = column(room)
 
     def longest(self, begin: int, end: int) -> int:
         """Return the largest captured length in rows `begin` to `end`, or 0 if the range is empty."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -19,10 +20,9 @@ from tests.support.build.clients import DONE, LOST, Dialogue
 from tests.support.build.packets import Connection
 from tests.support.captures import block
 from tests.support.drive.command import run
+from tests.support.drive.recording import Replayed, items_of
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     Timed = tuple[int, bytes]
 
 ROWS = encode_response("ROWS", {"columns": ("n",), "rows": ((Value(1, 1),),), "end": DONE})
@@ -156,3 +156,10 @@ def test_a_lock_failure_is_detected_by_its_code_not_its_columns(
     waited = dissection.waited()
     assert sum(waited.locked.values()) == locked
     assert [statement.sql for statement in waited.statements] == ["SELECT 1"] * locked
+
+
+def test_a_wait_that_spans_many_small_blocks_is_found() -> None:
+    """The recorder's files are read in small blocks. According to tshark, one response takes 0.565 s."""
+    dissection = Dissection(Replayed(items_of(Path(LOST))), waits=True)
+    list(dissection)
+    assert 565 in [round(1000 * (statement.seconds or 0)) for statement in dissection.waited().statements]
