@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -89,6 +90,8 @@ def main() -> int:
 def _drill(parent: Path, fault: str, seed: int) -> bool:
     products = SITUATIONS[fault].products if fault in SITUATIONS else ("go-tls",)
     plan = draw(seed, scenario=fault, product="go-tls" if "go-tls" in products else products[0])
+    if plan.watched == "any" and "leader" in SITUATIONS.get(fault, Situation).watched:
+        plan = replace(plan, watched="leader")  # a follower exchanges no Raft traffic with the other followers
     formed = go_cluster if plan.product.startswith("go-") else lxd_cluster
     for attempt in range(_ATTEMPTS):
         folder, situation = parent / f"{plan.name}.{attempt}", SITUATIONS.get(fault, Situation)(plan)
