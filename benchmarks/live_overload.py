@@ -3,7 +3,7 @@
     python -m benchmarks.live_overload --seconds 300
     python -m benchmarks.live_overload -- record --dir {folder}/ring
 
-A follower of an encrypted go-dqlite cluster has a full disk, so the leader resends the same entries without a pause.
+A follower of an encrypted go-dqlite cluster has a full disk, so the leader resends the same row with each heartbeat.
 The command reads the leader's process, interface and clients, and competes for the CPU with busy loops.
 """
 
@@ -64,8 +64,8 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=float, default=20, help="length of the run (default: 20)")
     parser.add_argument("--loops", type=int, default=12, help="busy loops (default: 12)")
-    parser.add_argument("--rate", type=int, default=25, help="limit of the resent MB/s (default: 25)")
-    parser.add_argument("--row", type=int, default=3_000_000, help="bytes of the rejected row (default: 3000000)")
+    parser.add_argument("--rate", type=int, default=40, help="limit of the resent MB/s (default: 40)")
+    parser.add_argument("--row", type=int, default=4_000_000, help="bytes of the rejected row (default: 4000000)")
     parser.add_argument("--nice", type=int, default=0, help="yield the CPU to other programs (default: 0)")
     parser.add_argument(
         "--wait", type=float, default=10, help="seconds after the deadline at which the loops stop (default: 10)"

@@ -7,6 +7,8 @@ import time
 
 _DRAIN_SECONDS = 0.75
 """Time allowed for reading the backlog after a stop. The rest of the two-second budget is for the summary."""
+_OVERLOADED_DRAIN_SECONDS, _MIN_DRAIN_SECONDS = 0.25, 0.03
+"""The wall-clock time allowed instead if the capture is incomplete anyway, and the CPU time that it gets at least."""
 _OVERLOAD_SECONDS = 10.0
 """A capture counts as overloaded for this long after it dropped packets."""
 
@@ -16,16 +18,14 @@ class Shutdown:
 
     def __init__(self) -> None:
         self.is_requested = False
-        self._cpu_deadline = self._deadline = math.inf
+        self._requested_at = self._requested_at_cpu = 0.0
         self._dropped_at = -math.inf
 
     def request(self) -> None:
         """Start the shutdown; a signal handler or another thread may call this."""
-        if self.is_requested:
-            return
-        self._cpu_deadline = time.process_time() + _DRAIN_SECONDS
-        self._deadline = time.monotonic() + _DRAIN_SECONDS
-        self.is_requested = True
+        if not self.is_requested:
+            self._requested_at, self._requested_at_cpu = time.monotonic(), time.process_time()
+            self.is_requested = True
 
     def note_drop(self) -> None:
         self._dropped_at = time.monotonic()
@@ -35,9 +35,12 @@ class Shutdown:
         """Whether the rest of the backlog must be discarded.
 
         The limit is measured in CPU time, so that a busy host does not cause drops in an otherwise complete capture. If
-        packets are already being dropped, the limit is measured in wall-clock time.
+        packets are already being dropped, the limit is shorter, and measured in wall-clock time.
         """
         if not self.is_requested:
             return False
-        is_overloaded = self._deadline - self._dropped_at < _OVERLOAD_SECONDS
-        return time.process_time() > self._cpu_deadline or (is_overloaded and time.monotonic() > self._deadline)
+        cpu_seconds = time.process_time() - self._requested_at_cpu
+        is_overloaded = self._requested_at - self._dropped_at < _OVERLOAD_SECONDS
+        if is_overloaded and time.monotonic() - self._requested_at > _OVERLOADED_DRAIN_SECONDS:
+            return cpu_seconds > _MIN_DRAIN_SECONDS
+        return cpu_seconds > _DRAIN_SECONDS

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 
 _AHEAD_NS = HOLD_NS * 3 // 4
 """How far the system calls are read ahead of the packets. Any further backlog stays in the kernel's ring."""
+_BATCH_NS = 400_000_000
+"""When reading in batches, packets are released at this interval: every block has a fixed cost in each later stage."""
 
 
 def open_both(
@@ -60,7 +62,7 @@ class JoinedCapture(Capturing):
         self._reader = ProcessReader(
             processes, names, file, self._carrying, interfaces.shutdown, ring_size, clients=clients
         )
-        self._given = 0
+        self._given = self._batch_ns = 0
         super().__init__([*interfaces.files, self._reader.name], names, interfaces.shutdown)
 
     @property
@@ -81,6 +83,7 @@ class JoinedCapture(Capturing):
 
     def read_in_batches(self) -> None:
         self._interfaces.read_in_batches()
+        self._batch_ns = _BATCH_NS
 
     def _counted(self) -> list[SourceStatistics]:
         return [*self._interfaces.statistics(), SourceStatistics(self.files[-1], self._given, self._reader.lost)]
@@ -90,12 +93,14 @@ class JoinedCapture(Capturing):
         self._interfaces.close()
 
     def _all_items(self) -> Generator[LiveItem, None, None]:
-        now_ns = 0
+        now_ns = released_ns = 0
         for item in self._interfaces.blocks():
             if isinstance(item, PacketBlock):
                 yield from self._read_processes(item.columns.times[item.end - 1] + _AHEAD_NS, now_ns)
                 now_ns = self._hold(item)
-                yield from self._numbered(now_ns, is_losing=item.losing)
+                if abs(now_ns - released_ns) >= self._batch_ns or item.losing or self._carrying.is_full:
+                    released_ns = now_ns
+                    yield from self._numbered(now_ns, is_losing=item.losing)
             elif isinstance(item, TimePassed):
                 yield from self._read_processes(item.time_ns + _AHEAD_NS, now_ns)
                 now_ns = item.time_ns
@@ -106,9 +111,11 @@ class JoinedCapture(Capturing):
         self._reader.stop()
         end_ns = time.time_ns()
         yield from self._read_processes(NEVER_NS, now_ns)
-        yield from self._numbered(NEVER_NS)
+        if not self.shutdown.is_overdue:
+            yield from self._numbered(NEVER_NS)
         yield from self._reader.last_problems(end_ns, self.frame, *self._carrying.discard())
-        yield TimePassed(end_ns)
+        if not self.shutdown.is_overdue:  # otherwise the analysis would poll through the whole discarded period
+            yield TimePassed(end_ns)
 
     def _read_processes(self, until_ns: int, now_ns: int) -> Iterator[LiveItem]:
         """Queue the system calls up to `until_ns`, and release packets early whenever the queue is full.

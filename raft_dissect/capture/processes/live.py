@@ -94,7 +94,8 @@ class ProcessCapture(Capturing):
             yield from self._take()
         yield from self._take()
         yield from self._reader.last_problems(end_ns, self.frame)
-        yield TimePassed(end_ns)
+        if not self.shutdown.is_overdue:  # otherwise the analysis would poll through the whole discarded period
+            yield TimePassed(end_ns)
 
     def _take(self) -> Iterator[LiveItem]:
         yield from self._reader.problems(self._reader.read_ns, self.frame)

@@ -7,7 +7,6 @@ import json
 import os
 import platform
 import struct
-import sys
 import time
 from contextlib import suppress
 from resource import RLIM_INFINITY, RLIMIT_MEMLOCK, setrlimit
@@ -150,7 +149,7 @@ class Program:
 
     def discard(self) -> int:
         """Empty the ring, and return the number of events that it held."""
-        return sum(1 for _ in self.ring.events(sys.maxsize))
+        return self.ring.discard()
 
     def stop(self) -> None:
         """Detach the program. The events in the ring can still be read."""

@@ -53,12 +53,27 @@ class Ring:
 
     def events(self, most: int) -> Iterator[memoryview]:
         """Take the committed events, up to about `most` bytes. They are valid until the iterator is exhausted."""
+        records, position = self._committed(most)
+        if position == self._consumer[0]:
+            return
+        memory_barrier()  # acquire the headers
+        for start, length in records:
+            yield self._data[start : start + length]
+        self._release(position)
+
+    def discard(self) -> int:
+        """Drop the committed events unread, and return their number."""
+        records, position = self._committed(self._mask + 1)
+        self._release(position)
+        return len(records)
+
+    def _committed(self, most: int) -> tuple[list[tuple[int, int]], int]:
+        """Return the offset and length of each event in the next `most` bytes, and the position after them."""
+        records: list[tuple[int, int]] = []
         position = self._consumer[0]
         end = min(self._producer[0], position + most)
-        if position == end:
-            return
-        memory_barrier()  # acquire the producer position
-        records = []
+        if position < end:
+            memory_barrier()  # acquire the producer position
         while position < end:
             at = position & self._mask
             header = self._words[at // 4]
@@ -68,9 +83,9 @@ class Ring:
             if not header & _IS_DISCARDED:
                 records.append((at + _HEADER, length))
             position += -(-(_HEADER + length) // 8) * 8
-        memory_barrier()  # acquire the headers
-        for start, length in records:
-            yield self._data[start : start + length]
+        return records, position
+
+    def _release(self, position: int) -> None:
         memory_barrier()  # release the space
         self._consumer[0] = position
 
