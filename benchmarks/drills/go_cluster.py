@@ -79,11 +79,11 @@ class GoDrillCluster(Rig[_Node]):
         return self.servers[host].output
 
     def _last_members(self) -> list[dict]:
-        """The latest list that member 1 got; a poll that timed out has none."""
-        members = next((poll["members"] for poll in reversed(self.log(1, "poll")) if poll["members"]), None)
-        if members is None:
-            raise ServerError("member 1 has not received a member list")
-        return members
+        """The latest list that any member got; a poll that timed out has none."""
+        polls = [poll for host in self.servers for poll in self.log(host, "poll") if poll["members"]]
+        if not polls:
+            raise ServerError("no member has received a member list")
+        return max(polls, key=lambda poll: poll["t"])["members"]
 
     def identities(self) -> dict[int, tuple[int, str | None]]:
         members = self._last_members()
