@@ -303,7 +303,7 @@ class Direction:
             # increments the identification.
             end = self.sent_end if self.sent_end > self.sent else self.reassembly.next
             parts = (identification - self.identification) & 0xFFFF
-            if self.sent < position < end and parts * length <= position - self.sent:
+            if _UNKNOWN < self.sent < position < end and parts * length <= position - self.sent:
                 return False
         elapsed_ns = time_ns - self.last_ns if file == self.last_file else 0
         return is_later(identification, stamp, self.identification, self.stamp, elapsed_ns)

@@ -13,7 +13,7 @@ from functools import lru_cache
 from heapq import heappop, heappush
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.capture.processes.packets import AROUND_RECORD, Packets
+from raft_dissect.capture.processes.packets import AROUND_RECORD, PUSH, Packets
 from raft_dissect.streams.segments import ACK, FIN, RST, SYN, Segment, decode_segment, reverse_key
 from raft_dissect.tls.rewriting import Positions, rewritten_ip
 from raft_dissect.util.units import NEVER_NS
@@ -44,6 +44,7 @@ _MAX_UNPLACED = 32
 _MAX_PLAINTEXT = 128 << 10
 """Maximum bytes of plaintext that one packet can complete. This is exceeded only if the capture dropped packets."""
 _BLOCK_PACKETS, _BLOCK_BYTES = 1024, 1 << 20
+_FLAGS_OFFSET = 13
 _MASK = 0xFFFFFFFF
 _FAR_AWAY = 1 << 31
 
@@ -157,9 +158,11 @@ class _Direction:
         self.first = self.begin = first
 
     def note(self, time_ns: int, segment: Segment) -> None:
-        """Keep a packet for alignment. Duplicates are skipped."""
-        is_new = not self._unplaced or self._unplaced[-1][1].sequence != segment.sequence
-        if is_new and len(self._unplaced) < _MAX_UNPLACED:
+        """Keep a packet for alignment. Duplicates are skipped, and the segments of one write are joined."""
+        last_ns, last = self._unplaced[-1] if self._unplaced else (0, None)
+        if last is not None and not _is_pushed(last) and segment.sequence == last.sequence + last.length & _MASK:
+            self._unplaced[-1] = last_ns, segment._replace(sequence=last.sequence, length=last.length + segment.length)
+        elif (last is None or last.sequence != segment.sequence) and len(self._unplaced) < _MAX_UNPLACED:
             self._unplaced.append((time_ns, segment))
 
     def align(self, until_ns: int) -> bool:
@@ -242,8 +245,8 @@ class _Direction:
             self.next = self._since = record.place
         end = record.place + record.size
         # Plaintext without a captured packet is placed after all packets so far, so their ACKs and retransmissions do
-        # not cover it.
-        self._marked = max(self._marked, self.seen, record.wire_end)
+        # not cover it. Ciphertext is never shorter than its plaintext, which bounds a record whose offset is unknown.
+        self._marked = max(self._marked + record.size * (record.on_wire is None), self.seen, record.wire_end)
         self._positions.add(self._marked, end - self.next)
         self.next = end
 
@@ -448,6 +451,11 @@ def _in_clear(direction: _Direction, segment: Segment, place: int) -> bytes:
     acknowledged = back.clear(back.place(segment.acknowledgement)) if segment.flags & ACK else 0
     fin = bool(segment.flags & FIN) and direction.ended_ns == NEVER_NS
     return rewritten_ip(segment, direction.first + begin, back.first + acknowledged, data, fin=fin)
+
+
+def _is_pushed(segment: Segment) -> bool:
+    """Whether a segment has the PSH flag, which Linux sets on the last segment of each write."""
+    return bool(segment.packet[segment.tcp + _FLAGS_OFFSET] & PUSH)
 
 
 @lru_cache(maxsize=256)

@@ -227,6 +227,15 @@ def test_pieces_of_an_offloaded_packet_are_duplicates() -> None:
     assert frames_of(result, "retransmission") == [12]
 
 
+def test_a_first_packet_that_repeats_synthesized_data_is_no_piece_of_an_offloaded_packet() -> None:
+    connection = Connection()
+    opening = [numbered(frame, 10) for frame in connection.opening()]
+    written = numbered(connection.data(0, DATA[:2000], flags=0), 0)
+    written = written[:48] + b"\xff\xff" + written[50:]  # no ACK flag and the maximum window, as `--process` writes
+    again = numbered(connection.data(500, DATA[500:1400]), 15)
+    assert frames_of(run([*opening, written, again]), "retransmission") == [5]
+
+
 def test_bytes_buffered_after_a_gap_can_be_retransmitted() -> None:
     connection = Connection()
     behind = connection.data(400, DATA[400:500])

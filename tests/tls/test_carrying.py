@@ -38,18 +38,18 @@ class Sender:
         self._carrying.put(0, time_ns, HERE, THERE, SYN, 0)
         self._carrying.put(0, time_ns, THERE, HERE, SYN | ACK, 0, acknowledgement=1)
 
-    def write(self, at: int, data: bytes, missing: int = 0) -> tuple[int, int]:
-        """Write a record; return where it begins and ends on the wire."""
+    def write(self, at: int, data: bytes, missing: int = 0, is_placed: bool = True) -> tuple[int, int]:
+        """Write a record; return where it begins and ends on the wire. The tracer knows that only if `is_placed`."""
         begin, time_ns = self._wire, START + at * MILLISECOND
         self._release(time_ns)
-        on_wire, kept = OnWire(begin, False, 0), data[: len(data) - missing]
+        on_wire, kept = OnWire(begin, False, 0) if is_placed else None, data[: len(data) - missing]
         self._carrying.put(0, time_ns, HERE, THERE, PUSH, 1 + self._clear, data=kept, missing=missing, on_wire=on_wire)
         self._clear += len(data)
         self._wire += len(data) + OVERHEAD
         return begin, self._wire
 
-    def transmit(self, at: int, begin: int, end: int) -> None:
-        self.capture(at, self.connection.data(begin, b"\x17" * (end - begin)))
+    def transmit(self, at: int, begin: int, end: int, flags: int = ACK | PUSH) -> None:
+        self.capture(at, self.connection.data(begin, b"\x17" * (end - begin), flags))
 
     def acknowledge(self, at: int, end: int) -> None:
         self.capture(at, self.connection.ack(end))
@@ -165,6 +165,33 @@ def test_a_lost_segment_inside_a_record_stays_unacknowledged_until_its_own_ack(o
         "unacknowledged",
         "acknowledged",
     ]
+
+
+def unacknowledged_sizes(sender: Sender) -> set[int]:
+    events = sender.result().events
+    return {event.size for event in events if isinstance(event, TransportEvent) and event.kind == "unacknowledged"}
+
+
+def test_retransmissions_show_on_an_old_connection_whose_records_all_span_several_segments() -> None:
+    sender = Sender()
+    for at in range(0, 3000, 500):
+        begin, end = sender.write(at, HEARTBEAT * 30)
+        sender.transmit(at, begin, begin + 1448, ACK)
+        sender.transmit(at, begin + 1448, end)
+        sender.acknowledge(at + 2, begin if at == 2500 else end)
+    for at in (2700, 3100, 3900):
+        sender.transmit(at, begin, begin + 1448, ACK)
+    assert unacknowledged_sizes(sender) == {1448}
+
+
+def test_a_retransmission_keeps_its_size_in_a_write_that_preceded_the_recognition_of_the_connection() -> None:
+    sender = connected()
+    begin, _ = sender.write(100, HEARTBEAT * 400, is_placed=False)
+    sender.write(100, HEARTBEAT * 400)
+    for at in (101, 700, 1500, 3100):
+        sender.transmit(at, begin, begin + 1448, ACK)
+    (size,) = unacknowledged_sizes(sender)
+    assert 1448 - OVERHEAD <= size <= 1448
 
 
 def test_a_slow_tls_handshake_is_not_mistaken_for_the_start_of_the_plaintext() -> None:

@@ -151,12 +151,14 @@ class _Read:
         self.socket = socket
         self.to: _TcpSocket | _UnixSocket | None = None
         self.time_ns = event.time_ns
+        self.writes = 0
         self.left = [event.whole] * len(AROUND_RECORD)
         """Remaining bytes for each possible TLS overhead. A read may hold several records, or be split into several."""
 
     def is_forwarded(self, event: SocketEvent, to: _TcpSocket | _UnixSocket) -> bool:
         """Account for a write, and return whether the whole read has now been forwarded to one socket."""
         self.to = self.to or to
+        self.writes += 1
         sign = 1 if isinstance(to, _UnixSocket) else -1
         self.left = [left - event.whole - sign * around for left, around in zip(self.left, AROUND_RECORD, strict=True)]
         return self.to is to and 0 in self.left and event.time_ns - self.time_ns < _FORWARD_NS
@@ -309,7 +311,8 @@ class Conversations:
             return
         if unix.tcp is None and tcp.conversation is None and self._belong_together(process, unix, tcp):
             unix.tcp = tcp
-            self._release(process, unix)
+            # After a read was forwarded in several writes, the TCP socket's count is past the start of that read.
+            self._release(process, unix, is_placed=now is unix or before.writes == 1)
 
     def _belong_together(self, process: _Process, unix: _UnixSocket, tcp: _TcpSocket) -> bool:
         """Whether two sockets belong to one conversation.
@@ -326,8 +329,11 @@ class Conversations:
         (most, times), *others = matches.most_common(2)
         return times >= _MATCHES and times >= _MATCHES * sum(count for _, count in others) and most is tcp
 
-    def _release(self, process: _Process, unix: _UnixSocket) -> None:
-        """Emit a socket's buffered data as soon as its protocol and its addresses are known."""
+    def _release(self, process: _Process, unix: _UnixSocket, *, is_placed: bool = True) -> None:
+        """Emit a socket's buffered data as soon as its protocol and its addresses are known.
+
+        `is_placed` means that the TCP socket's byte counts give the wire position of the latest event.
+        """
         tcp = unix.tcp
         if tcp is None or unix.kind is None or not unix.held:
             return
@@ -339,8 +345,8 @@ class Conversations:
             self._begin(process, unix, tcp, Ends(tcp.local, tcp.remote))
         held = self._backlog.take(unix)
         if tcp.conversation is not None and tcp.conversation.origin is unix:
-            for event in held:  # the wire offsets are known only for the latest event
-                self._emit(tcp.conversation, event, is_now=event is held[-1])
+            for event in held:
+                self._emit(tcp.conversation, event, is_now=is_placed and event is held[-1])
         else:
             self._forget(process, unix)
 
