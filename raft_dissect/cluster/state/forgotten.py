@@ -30,6 +30,9 @@ def _is_bypassed(failure: Unreached, evidence: Evidence) -> bool:
     """Whether a small segment was never acknowledged, although a new connection to the same port worked meanwhile."""
     if failure.kind != "unacknowledged" or failure.ended or (failure.size or 0) >= thresholds.LARGE_SEGMENT:
         return False
+    since_ns = failure.place.time_ns - thresholds.TOGETHER_NS
+    if evidence.at_port(failure.receiver, "selective", failure.sender).within(since_ns, failure.last.time_ns):
+        return False  # later segments of the connection arrived, so nothing on the path has forgotten it
     meanwhile = failure.place.time_ns + thresholds.TOGETHER_NS, failure.last.time_ns - thresholds.TOGETHER_NS
     return evidence.at_port(failure.receiver, "greeted", failure.sender).within(*meanwhile) is not None
 

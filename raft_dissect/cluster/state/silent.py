@@ -85,8 +85,9 @@ class _Server:
         if evidence.at_port(self._name, "stalled").within(begun.time_ns, (ended or self._end).time_ns):
             return True
         inbound = [link.connections for link in evidence.links(self._name) if link.receiver == self._name]
-        ends = (end for group in inbound for end in group.ended(begun.time_ns, (ended or self._end).time_ns))
-        if evidence.lifecycle and any(begun < end.place < (ended or self._end) for end in ends):
+        until = max(ended or self._end, self._raft.first_from(begun.time_ns + thresholds.TOGETHER_NS) or self._end)
+        ends = (end for group in inbound for end in group.ended(begun.time_ns, until.time_ns))
+        if evidence.lifecycle and any(begun < end.place < until for end in ends):
             return False  # the connection of the traced sender ended, perhaps because nothing was acknowledged
         return not any(
             connection.is_synthesized and connection.sent.last_ns >= begun.time_ns
