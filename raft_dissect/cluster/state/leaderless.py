@@ -177,6 +177,8 @@ def _verdict(facts: ClusterFacts, gap: Leaderless) -> bool | None:
     if kinds == {"unresponsive"} and facts.vantage is not None:
         return False  # the others may have a quorum without the observer
     missing = {absence.server for absence in members.missing}
-    asking = {election.candidate for election in facts.elections if election.place >= gap.first}
-    # Two visible servers may not be the whole cluster. Only their vote requests would reveal further voters.
+    # Two visible servers may not be the whole cluster. Only their vote requests would reveal further voters, and a
+    # request to an unreachable voter shows only once the connection attempt has failed.
+    until_ns = gap.last.time_ns - thresholds.BLOCKED_NS
+    asking = {e.candidate for e in facts.elections if e.place >= gap.first and e.place.time_ns <= until_ns}
     return members.shows_all or bool(asking - missing)
