@@ -25,6 +25,7 @@ from tests.support.build.packets import ACK, RST, Address, Connection
 from tests.support.build.scripts import Script, address
 from tests.support.build.tcp_fields import numbered, windowed
 from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
+from tests.support.drive.command import run
 from tests.support.paths import PCAPS, SITUATIONS, TEST_DATA
 
 
@@ -398,3 +399,22 @@ def test_servers_that_send_from_second_addresses_are_not_unresponsive() -> None:
     """A healthy cluster, traced at its leader. The members listen on 10.77.0.N, and send from 10.77.0.10N."""
     report = analyze(TEST_DATA / "reported" / "second-addresses.inside.pcapng.gz")
     assert [cluster.absences for cluster in report.all_clusters] == [(), ()]
+
+
+def test_a_follower_whose_requests_are_only_system_calls_is_not_hung() -> None:
+    """Large packets to 10.77.0.2 are dropped. The leader's first connection to it has no packets in the capture."""
+    (cluster,) = analyze(TEST_DATA / "reported" / "mtu-standby.inside.pcapng.xz").all_clusters
+    assert [absence.kind for absence in cluster.absences] == ["unresponsive", "cut_off"]
+
+
+def test_a_connection_with_selective_acks_has_not_lost_its_state() -> None:
+    """Large packets to a follower are dropped, and the leader's retransmissions were stored at half their size."""
+    (cluster,) = analyze(TEST_DATA / "reported" / "mtu-follower.inside.pcapng.xz").all_clusters
+    assert [fault.kind for fault in cluster.link_faults] == ["blocked"]
+
+
+def test_a_cluster_does_not_have_two_servers_while_a_third_is_still_being_called() -> None:
+    """Another host takes the address of a follower, one of three voters, which then reaches neither of its peers."""
+    shown = run("events", str(TEST_DATA / "reported" / "duplicate-address.inside.pcapng.xz")).out
+    assert "No leader is visible from server 10.77.0.2" in shown
+    assert "2 of the 2 servers" not in shown
