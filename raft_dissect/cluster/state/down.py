@@ -145,13 +145,15 @@ class _Server:
         """The periods in which the server had no connection, each with the packet of the disconnect that began it."""
         found: dict[Gap, Place] = {}
         until_ns = 0
-        for place, _, _ in self._ends:
+        for place, _, is_own in self._ends:
             if place.time_ns < until_ns:
                 continue
-            gap = next(self._process.gaps(place.time_ns, place.time_ns + thresholds.IN_FLIGHT_NS), None)
+            # In a clean stop, a product closes its other connections a little after those of dqlite.
+            within_ns = thresholds.TOGETHER_NS if is_own else thresholds.IN_FLIGHT_NS
+            gap = next(self._process.gaps(place.time_ns, place.time_ns + within_ns), None)
             if gap is None:
                 alive_ns = min(self._process.unbroken_until(place.time_ns), self._evidence.end.time_ns)
-                until_ns = max(alive_ns - thresholds.IN_FLIGHT_NS, place.time_ns + 1)
+                until_ns = max(alive_ns - thresholds.TOGETHER_NS, place.time_ns + 1)
             elif gap.since is not None:
                 found.setdefault(gap, place)
                 until_ns = (gap.until or self._evidence.end).time_ns
@@ -216,7 +218,8 @@ class _Server:
         """Whether this server's exit closed the connections, rather than a peer's exit or a timeout."""
         first = ends[0][0]
         last_sent = self._raft.last_until(first.time_ns)
-        if last_sent is None or first.time_ns - last_sent.time_ns > thresholds.FOLLOWING_NS or len(ends) < 2:
+        was_active = last_sent is not None and first.time_ns - last_sent.time_ns <= thresholds.FOLLOWING_NS
+        if len(ends) < 2 or not (was_active or self._has_just_handed_over(first)):
             return False
         lost = (failure for failure in self._facts.unreached if failure.kind == "unacknowledged" and not failure.ended)
         timed_out = (failure for failure in lost if self._name in (failure.sender, failure.receiver))
@@ -229,6 +232,16 @@ class _Server:
         if any(own) and self._is_behind_proxy(first, gap):
             return True
         return all(own) or self._left_its_leader(first, gap)
+
+    def _has_just_handed_over(self, place: Place) -> bool:
+        """Whether the server was recently replaced as leader faster than an election timeout, as in a clean stop."""
+        leaders, since_ns = self._facts.leaders, place.time_ns - thresholds.RECONNECT_NS
+        number = bisect_left(leaders, place, key=lambda leadership: leadership.first)
+        if number < 2:
+            return False
+        former, successor = leaders[number - 2 : number]
+        is_prompt = successor.first.time_ns - former.last.time_ns <= thresholds.FOLLOWING_NS
+        return former.leader == self._name != successor.leader and former.last.time_ns >= since_ns and is_prompt
 
     def _left_its_leader(self, begun: Place, gap: Gap) -> bool:
         """Whether the server stayed disconnected from a stable leader, although leaders reconnect within a second."""

@@ -63,7 +63,8 @@ class Candidate:
             return
         if not record.by_client:
             # Session tickets may arrive after the first messages, and a close_notify after the last.
-            if record.size >= MIN_MESSAGE or not record.connection.end:
+            end = record.connection.end
+            if record.size >= MIN_MESSAGE or end is None or record.place < end.place:
                 self.records.clear()
         elif not _is_aligned(record.size) and record.size < _LARGE and record.is_turn:
             self.records.clear()
