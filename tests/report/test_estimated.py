@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.support.drive.command import run
-from tests.support.paths import SITUATIONS
+from tests.support.paths import SITUATIONS, TEST_DATA
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -97,3 +97,11 @@ def test_first_line_agrees_with_health_when_the_port_confirms_a_cluster() -> Non
     arguments = "--port", "9000", str(SITUATIONS / "one-of-three-alone.pcap")
     assert run("health", *arguments).out.startswith("no leader")
     assert run("report", *arguments).out.startswith("No leader")
+
+
+def test_leaders_are_listed_although_the_traffic_is_too_busy_for_heartbeats() -> None:
+    """10.77.0.3 stops, and hands its leadership to 10.77.0.1."""
+    (capture,) = (TEST_DATA / "drills").glob("1629-*/at2.wire.pcap.gz")
+    table = run("report", str(capture)).out.partition("Encrypted traffic: leaders (estimated)\n")[2].splitlines()
+    assert [row.split()[0] for row in table[:3]] == ["leader", "10.77.0.3", "10.77.0.1"]
+    assert "too little periodic traffic to measure the heartbeat interval" in table[3]
