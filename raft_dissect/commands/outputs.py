@@ -161,11 +161,17 @@ def _is_ours(head: bytes) -> bool:
     return is_table or re.match(_OURS, head) is not None
 
 
-def write_private(path: str, parts: Iterable[bytes]) -> None:
-    """Atomically create a file with mode 0600. Raises FileExistsError if the path exists."""
+def write_private(path: str, parts: Iterable[bytes], owner: tuple[int, int] | None = None) -> None:
+    """Atomically create a file with mode 0600. Raises FileExistsError if the path exists.
+
+    `owner` is the user id and group id to give it to.
+    """
     from tempfile import NamedTemporaryFile  # imported lazily: start-up time
 
     with NamedTemporaryFile(dir=os.path.dirname(path) or os.curdir) as file:
         file.writelines(parts)
         file.flush()
         os.link(file.name, path)
+        if owner is not None:
+            with suppress(OSError):  # some file systems have no owners
+                os.fchown(file.fileno(), *owner)

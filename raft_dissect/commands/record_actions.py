@@ -69,18 +69,25 @@ def _dump_paths(first: str, count: int) -> list[str]:
 
 
 def _write_stretch(stretch: Stretch, path: str, *, anonymize: bool) -> None:
-    is_compressed = path.endswith(_COMPRESSED)
+    is_compressed, owner = path.endswith(_COMPRESSED), _sudo_user()
     if not anonymize:
         chunks = stretch.chunks()
-        write_private(path, chunks if is_compressed else (piece for chunk in chunks for piece in decompressed(chunk)))
+        pieces = chunks if is_compressed else (piece for chunk in chunks for piece in decompressed(chunk))
+        write_private(path, pieces, owner)
         return
     from raft_dissect.commands.anonymize import anonymized_pcapng
 
     with TemporaryDirectory() as scratch:  # the anonymizer reads its input twice
         original = os.path.join(scratch, f"ring{_COMPRESSED}")
         write_private(original, stretch.chunks())
-        pieces = anonymized_pcapng([original])
-        write_private(path, _compressed(pieces) if is_compressed else pieces)
+        anonymous = anonymized_pcapng([original])
+        write_private(path, _compressed(anonymous) if is_compressed else anonymous, owner)
+
+
+def _sudo_user() -> tuple[int, int] | None:
+    """Return the user and group who ran sudo, and who could not read a private file of root; None without sudo."""
+    user, group = os.environ.get("SUDO_UID", ""), os.environ.get("SUDO_GID", "")
+    return (int(user), int(group)) if user.isdecimal() and group.isdecimal() and os.geteuid() == 0 else None
 
 
 def _compressed(pieces: Iterable[bytes]) -> Iterator[bytes]:

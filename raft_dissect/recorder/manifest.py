@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from raft_dissect.diagnosis import Finding
+    from raft_dissect.report.names import ServerNames
 
 MANIFEST, CAPTURE, MEMBERS = "manifest.json", "capture.pcapng.gz", "members.json"
 _TIME = "%Y-%m-%dT%H:%M:%SZ"
@@ -77,10 +78,11 @@ def read_manifest(bundle: Path) -> Manifest | None:
     return manifest if is_valid and manifest.format == FORMAT else None
 
 
-def finding_record(finding: Finding, time_ns: int | None) -> FindingRecord:
+def finding_record(finding: Finding, time_ns: int | None, names: ServerNames) -> FindingRecord:
+    """Describe a finding. Its text names the servers as the report does, while `servers` holds their ids or hosts."""
     time = None if time_ns is None else time_text(time_ns)
-    servers = [str(server) for server in finding.servers]
-    return FindingRecord(kind=finding.kind, severity=finding.severity, text=finding.text, servers=servers, time=time)
+    servers, text = [str(server) for server in finding.servers], names.shortened(finding.text)
+    return FindingRecord(kind=finding.kind, severity=finding.severity, text=text, servers=servers, time=time)
 
 
 def time_text(time_ns: int) -> str:

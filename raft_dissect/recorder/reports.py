@@ -18,6 +18,7 @@ from raft_dissect.recorder.manifest import CAPTURE, MANIFEST, MEMBERS, finding_r
 from raft_dissect.report.as_json import report_json
 from raft_dissect.report.events.records import EventRecords
 from raft_dissect.report.html import Watcher, html_page
+from raft_dissect.report.names import names_in
 from raft_dissect.report.text.as_text import report_text
 from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
@@ -83,9 +84,8 @@ def _contents(manifest: Manifest, zone: tzinfo) -> Iterator[tuple[str, Iterable[
         watcher.feed(batch, dissection.statistics.first_ns or 0)
     report = builder.report(dissection)
     for first in report.findings[:1]:
-        manifest.first_finding = finding_record(
-            first, time.clock_ns(first.evidence[0].time_ns) if first.evidence else None
-        )
+        since_ns = time.clock_ns(first.evidence[0].time_ns) if first.evidence else None
+        manifest.first_finding = finding_record(first, since_ns, names_in(report.all_clusters, manifest.names))
     lines = report_text(report, clock, Style(), _WIDTH, manifest.names, ports=ports)
     yield "report.txt", (f"{line}\n" for line in lines)
     yield "report.json", chain(report_json(report, clock), ["\n"])

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
+from raft_dissect.recorder.directory import Directory
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -27,6 +29,8 @@ StartLimitIntervalSec=0
 [Service]
 Type=exec
 ExecStartPre=+/usr/bin/install -d -m 0700 -o {user} {folder}
+# Take over what another user recorded here.
+ExecStartPre=-+/usr/bin/chown -fhR {user} {own}
 ExecStart={command}
 Restart=always
 RestartSec=10
@@ -67,10 +71,12 @@ _PLAIN = re.compile(r"[\w@+=:,./-]+", re.ASCII)
 
 def unit_text(command: Sequence[str], folder: str, user: str) -> str:
     """Return a unit that runs a command line as a service with write access to only one folder, owned by `user`."""
+    directory = Directory(folder)
     return _UNIT.format(
         useradd=f"#   useradd --system --shell /usr/sbin/nologin {USER}\n" if user == USER else "",
         user=_argument(user),
         folder=_argument(folder),
+        own=" ".join(_argument(str(path)) for path in (directory.ring, directory.incidents, directory.pending)),
         writable=_quoted(f"-{folder}"),
         command=" ".join(map(_argument, command)),
         capabilities=" ".join(CAPABILITIES),

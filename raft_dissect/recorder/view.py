@@ -18,6 +18,7 @@ from raft_dissect.recorder.manifest import Manifest, finding_record, parse_time,
 from raft_dissect.recorder.members import members_file, members_of
 from raft_dissect.recorder.ring import Ring
 from raft_dissect.recorder.writer import RingWriter
+from raft_dissect.report.names import ServerNames
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
@@ -69,6 +70,7 @@ class Recorder(View):
         """`log` prints a line for the user. Raises OSError if files of earlier runs cannot be read or deleted."""
         budget = Budget(settings.max_size)
         self._settings, self._budget, self._sources = settings, budget, list(capture.files)
+        self.names = self._names = ServerNames(settings.names)
         self._clock_ns, self._log = running.clock_ns, log
         self._ring = Ring(directory, settings.keep_ns, budget.ring)
         self.source = RingWriter(capture, self._ring, log, content=settings.content)
@@ -129,7 +131,7 @@ class Recorder(View):
                 self._open[0].end(finding, now_ns)
 
     def _begun(self, finding: Finding, since_ns: int, now_ns: int) -> None:
-        record, clock_ns = finding_record(finding, since_ns), self._clock_ns(now_ns)
+        record, clock_ns = finding_record(finding, since_ns, self._names), self._clock_ns(now_ns)
         signature = Signature.of(record)
         if self._open is not None:
             if self._open[0].begin(finding, now_ns):
@@ -137,7 +139,7 @@ class Recorder(View):
         elif (original := self._folding.bundle_of(signature, clock_ns)) is not None:
             self._repeats[original] += 1
             self._folded[finding.kind] += 1
-            self._log(f"repeat of incident {original}: {finding.text}")
+            self._log(f"repeat of incident {original}: {record['text']}")
         else:
             self._incidents[finding.kind] += 1
             if (evidence := self._begin_evidence(record, since_ns, clock_ns)) is not None:

@@ -12,6 +12,7 @@ import pytest
 from raft_dissect import analyze
 from tests.support.drive.command import run
 from tests.support.drive.recording import manifests, outages, record
+from tests.support.rig.networks import needs_root
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -77,6 +78,24 @@ def test_an_anonymized_dump_has_the_finding_and_no_address(name: str, recorded: 
     assert "already exists" in run(*arguments).err
 
 
+@needs_root
+@pytest.mark.parametrize("options", [(), ("--anonymize",)])
+def test_a_dump_belongs_to_the_user_who_ran_sudo(
+    options: tuple[str, ...], recorded: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("SUDO_UID", "1234")
+    monkeypatch.setenv("SUDO_GID", "5678")
+    assert run("record", "dump", "--dir", str(recorded), *options, "--output", f"{tmp_path}/a.pcapng").code == 0
+    status = (tmp_path / "a.pcapng").stat()
+    assert (status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode)) == (1234, 5678, 0o600)
+
+
+def test_the_log_and_the_list_use_the_names_of_the_servers(tmp_path: Path) -> None:
+    log = record(outages(25, (2, 10, 25)), tmp_path, names={"2": "beta"})
+    assert "Server beta" in log[0]
+    assert "Server beta" in run("record", "list", "--dir", str(tmp_path)).out
+
+
 def test_the_unit_records_with_the_given_options() -> None:
     options = "--dir", "/srv/100% $raft", "--port", "1,2", "--keep", "1h", "--content", "--metrics", ":9100"
     unit = run("record", "unit", *options, "--on-incident", "/bin/mail -s 'a \"b\"'").out
@@ -85,3 +104,4 @@ def test_the_unit_records_with_the_given_options() -> None:
     assert ' "--on-incident=/bin/mail -s \'a \\"b\\"\'" --content' in start
     assert all(word in start for word in ("--keep=3600s", "--metrics=127.0.0.1:9100"))
     assert 'ReadWritePaths="-/srv/100%% $raft"' in unit
+    assert 'chown -fhR raft-dissect "/srv/100%% $$raft/ring" ' in unit
