@@ -330,7 +330,7 @@ class Analysis:
         )
 
     def _changed_ns(self, end_ns: int) -> int:
-        """Return a time such that all earlier elections and leaderships are unchanged since the previous poll."""
+        """Return a time before which all elections and leaderships are unchanged since the previous poll."""
         election, leadership = self.elections.first_rebuilt, self.leaders.first_rebuilt
         election_ns = end_ns if election is None else election.place.time_ns
         # An ongoing leadership cannot change the facts up to and including its first packet.

@@ -11,7 +11,7 @@ JUST_NOW_NS = SECOND_NS
 FOLLOWING_NS = 2 * SECOND_NS
 """A follower responds at least this often, because a dqlite leader sends a request at least once a second."""
 NEW_REQUEST_NS = 900_000_000
-"""A message counts as a new request, not a late response, if its receiver has sent nothing for this long.
+"""A message to a server that has been silent for this long is a new request, not a late response.
 
 No election timeout in use is shorter than this.
 """
@@ -53,7 +53,7 @@ STALE_NS = 10 * SECOND_NS
 WRITING_NS = 15 * SECOND_NS
 """A write counts as evidence of the cluster's current state for this long. An idle LXD writes every 10 s."""
 RECENT_NS = 15 * SECOND_NS
-"""Each poll re-evaluates the evidence starting this long before the previous poll."""
+"""Each poll re-evaluates the evidence from this long before the previous poll onwards."""
 
 MIN_REFUSALS = 3
 """Minimum number of refused connections. Fewer are normal while a cluster's servers start one after another."""

@@ -16,7 +16,7 @@ SEVERITIES: tuple[Severity, ...] = ("problem", "warning", "note")
 """Most severe first."""
 
 MANY = 10
-"""Maximum number of occurrences that are reported individually. Any more, and they are merged into one finding."""
+"""Maximum number of occurrences that are reported individually. More are merged into one finding."""
 
 
 class Effect(NamedTuple):
@@ -56,7 +56,7 @@ class Finding(NamedTuple):
 
 
 def last_unless_recurring(times: Sequence[Place], end: Place | None) -> Place | None:
-    """Return the last occurrence of a recurring fault as its end; None if the next one is not yet overdue at `end`."""
+    """Return the end of a recurring fault, which is its last occurrence; None if the fault may still recur at `end`."""
     recent = times[-MANY:]
     interval_ns = (recent[-1].time_ns - recent[0].time_ns) / max(len(recent) - 1, 1)
     return None if end is None or end.time_ns - recent[-1].time_ns <= 2 * interval_ns else recent[-1]

@@ -1,8 +1,8 @@
 """Findings about write latency: the leader's disk, the followers' disks, or the network between them.
 
-Only measured times count. The upper bound of the commit latency does not: it is often just the heartbeat interval.
-Acknowledgements are also late on an overloaded host, after packet loss or an outage, and while a follower catches up.
-A warning therefore needs a large, sustained effect that nothing else in the capture explains.
+Only measured latencies are used, not the upper bound of the commit latency, which is often just the heartbeat interval.
+Acknowledgements are also late on an overloaded host, after packet loss or an outage, and while a follower catches up. A
+warning therefore needs a large, sustained effect that nothing else in the capture explains.
 """
 
 from __future__ import annotations

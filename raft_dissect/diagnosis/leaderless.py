@@ -290,7 +290,7 @@ def _disrupted(facts: ClusterFacts, interval: Leaderless, leader: Leadership | N
 
 
 def _ends(absence: Absence, place: Place) -> bool:
-    """Whether a server had just recovered at the packet `place`, or had recovered but not yet been contacted."""
+    """Whether a server recovered just before `place`, or had recovered but had not been contacted by then."""
     if absence.ended is None:
         return False
     reached = absence.reached or absence.ended

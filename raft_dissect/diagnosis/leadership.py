@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _REFUSED_ROUNDS = 3
 """Minimum number of rounds without a granted vote for a candidate to be reported."""
 _SLOW_VOTE = 0.5
-"""Maximum round-trip time as a fraction of the retry interval. A split vote needs a second round trip."""
+"""Ratio of round-trip time to retry interval above which votes are too slow. A split vote needs two round trips."""
 _CHANGES = 3
 _SHORT_TERM_SECONDS = 60.0
 

@@ -83,7 +83,7 @@ def _finding(facts: ClusterFacts, times: Sequence[Absence]) -> Finding:
 
 
 def _may_recur(facts: ClusterFacts, times: Sequence[Absence]) -> bool:
-    """Whether a server that exited soon after a restart has only recently come back, as in a slow restart loop."""
+    """Whether a server may be in a slow restart loop: it exited soon after a restart, and has only just come back."""
     last, end = times[-1], facts.end
     if len(times) < 2 or last.kind != "down" or last.ended is None or end is None:
         return False

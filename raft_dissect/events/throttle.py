@@ -35,7 +35,7 @@ class Throttle:
         self._polled_ns = 0
         self._until_ns = 0
         self._losses: dict[tuple[object, ...], int] = {}
-        """For each loss without a recovery, the time at which `Folding` will show it as lasting."""
+        """For each ongoing outage, the time at which `Folding` will show it as lasting."""
 
     def record(self, now_ns: int, events: Sequence[ClusterEvent]) -> None:
         """Record a poll and its events, in capture order."""

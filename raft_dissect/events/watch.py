@@ -194,7 +194,7 @@ class Watch:
         return found
 
     def _diagnose(self, analyses: Sequence[Analysis], now_ns: int, *, is_last: bool) -> Iterator[ClusterEvent]:
-        """Update the findings after each poll or, if the cluster needs no polls, whenever the history is trimmed."""
+        """Update the findings after each poll, and when the history of a cluster that needs no polls is trimmed."""
         if self.estimated is None:
             return
         if not analyses:

@@ -140,7 +140,7 @@ class Connection:
 
     @property
     def _is_probed(self) -> bool:
-        """Whether only the client's keep-alives were seen, in which case the observer must see the first response."""
+        """Whether only the client's keep-alives were seen so far, so that the first response needs the slow path."""
         observed = self.there.stream.observed
         if observed is None or observed.is_acknowledged or observed.found is None:
             return False

@@ -243,7 +243,7 @@ class Direction:
         self.sent = UNKNOWN
         """Position of that packet's data."""
         self.sent_end = UNKNOWN
-        """Position after that data; at most `sent` if the data end at `reassembly.next`."""
+        """Position after that packet's data; not greater than `sent` if the data end at `reassembly.next`."""
         self.zero_window: ZeroWindow | None = None
         """The last zero window."""
         self.sent_last = False
@@ -258,11 +258,11 @@ class Direction:
         """When the current or the previous timed segment was sent."""
         self.timed_frame, self.timed_file = place.frame, place.file
         self.timed_from = 1
-        """Earliest time for the next sample; NEVER during a sample. Untimed packets (time < 1) are never sampled."""
+        """Earliest time for the next sample; NEVER during one. At least 1, to skip packets without a timestamp."""
         self.unacknowledged: Unacknowledged | None = None
         """The segment that is being retransmitted."""
         self.usual_flags = ACK
-        """FIN, SYN, RST and ACK of the segments that the fast path may take: synthesized data lack the ACK."""
+        """The flags, out of FIN, SYN, RST and ACK, that a fast-path segment must have. Synthesized data have no ACK."""
 
     @property
     def last(self) -> Place:

@@ -146,7 +146,7 @@ class Transport:
                 )
 
     def unconfirmed(self, direction: Direction) -> None:
-        """Report a connection whose only captured packet is one segment, a second after that segment.
+        """Report a segment as unacknowledged if it is its connection's only captured packet after one second.
 
         After a long outage TCP retransmits so rarely that a short capture holds a single attempt.
         """

@@ -124,7 +124,7 @@ def _is_request(direction: Direction, segment: bytes) -> bool:
 
 
 def _holder(session: Session) -> tuple[Request | None, bool]:
-    """Return the first write of the transaction that blocks a client, and whether both surely use the same database."""
+    """Return the first write of the transaction that blocks a client, and whether their databases surely match."""
     for other, request in session.server.open_writes():
         if other is not session and may_be_equal(other.database, session.database):
             is_same = other.database is not None and session.database is not None

@@ -32,7 +32,7 @@ HOLD_NS = 500_000_000
 _SAME_NS = 50_000_000
 """Maximum time between a packet on the interface and the read or write of its content in the process."""
 _SETTLED_NS = HOLD_NS // 2
-"""This long after a packet, all of the process's records for it have arrived, and none has been released yet."""
+"""By this long after a packet, the process's records for it have all arrived, and none has been released yet."""
 _MAX_CANDIDATES = 16
 """Maximum number of candidate alignments kept. One is enough if no packet was delayed."""
 _MAX_CONNECTIONS = 4096
@@ -130,7 +130,7 @@ class _Direction:
         self.is_new = self.is_opened = False
         """Whether the process saw the connection start, and whether its SYN was captured."""
         self.ended_ns = NEVER_NS
-        """When the process saw the connection end. This shows which side ended it more reliably than TCP does."""
+        """When the process saw the connection end. This identifies the closing side better than the packets do."""
         self.first = 1
         """Sequence number of the first plaintext byte."""
         self.begin: int | None = None

@@ -80,7 +80,7 @@ class ClusterFacts(NamedTuple):
     confirmed: bool = True
     """False if failed connection attempts are the only evidence that these hosts form a Raft cluster."""
     last_commit: Place | None = None
-    """The time at which the latest entry known to be committed was first sent. The frame number is 0."""
+    """The time at which the latest committed entry was first sent; only its timestamp is set, not its frame."""
     last_write: Place | None = None
     """The latest committed entry or successful client write; None if client writes have been failing since then."""
     client_latencies: tuple[tuple[ServerName, float], ...] = ()

@@ -42,7 +42,7 @@ class Absence(NamedTuple):
     - `handshake`: its TLS handshakes with the leader are aborted.
     """
     unwatched: Place | None = None
-    """The last evidence that the server was missing; set only if it may have returned unobserved after that."""
+    """The last evidence that the server was missing. Set only if the capture would not show a later return."""
 
     @property
     def seconds(self) -> float | None:

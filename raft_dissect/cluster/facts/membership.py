@@ -36,7 +36,7 @@ class AddressChange(NamedTuple):
     """Index of the log entry that holds the configuration."""
     place: Place
     shown: Place
-    """The first packet by which both addresses are known. The old address may be captured after the new one."""
+    """The packet that reveals the change. This is later than `place` if the old address was captured last."""
 
 
 class Roster(NamedTuple):

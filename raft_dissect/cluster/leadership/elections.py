@@ -441,7 +441,7 @@ class Elections:
 
 
 def _is_retry(round_: Round, before: Round) -> bool:
-    """Whether the election timer started a round, rather than a won pre-vote, a transfer or a flushed queue."""
+    """Whether the election timer started this round, and not a won pre-vote, a transfer or queued requests."""
     is_late = round_.first.time_ns - before.first.time_ns > _QUEUED_NS
     return is_late and round_.pre_vote == before.pre_vote and round_.cause != "transfer"
 

@@ -69,7 +69,7 @@ class LeaderTerm:
 
     @property
     def shown(self) -> Place:
-        """The last message that proves that the server was still the leader.
+        """The latest message that proves that the server was still the leader when it was captured.
 
         Messages that TCP had queued arrive in one burst, possibly long after their sender was deposed.
         """

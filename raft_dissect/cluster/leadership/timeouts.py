@@ -148,7 +148,7 @@ def _pace(progress: Progress) -> Pace | None:
         return None
 
     def step_of_longest(number: float) -> int:
-        """Return the index into `_STEPS` of the nth-longest interval, where n is `number`."""
+        """Return the index in `_STEPS` of the interval that has rank `number`, counting from the longest."""
         return bisect_left(counts, total - int(number))
 
     at_least = _STEPS[step_of_longest(0.1 * (total - counts[0]))] / 2 / _JITTER

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     Members = tuple[wire.ConfigurationServer, ...]
 
 _KEPT = 16
-"""The configurations at this many of the latest indexes are retained regardless of age, because one is current."""
+"""Number of latest configurations that are retained regardless of age, because one of them is still in force."""
 _index_of = attrgetter("conf_index")
 
 

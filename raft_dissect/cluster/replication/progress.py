@@ -152,7 +152,7 @@ class Progress:
         self._requested_ns = -1
         """When the first request after the last response was sent.
 
-        If there is no such request, the value is at most `_responded_ns`.
+        If no request has followed that response, the value is at most `_responded_ns`.
         """
         self._request_number = 0
         """The sequence number of that request."""

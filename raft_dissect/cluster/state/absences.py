@@ -225,7 +225,7 @@ def _follows_another(name: ServerName, fault: LinkFault, facts: ClusterFacts, ev
 
 
 def _merged(found: Iterable[Absence]) -> list[Absence]:
-    """Merge absences that overlap or are separated only by a vote request."""
+    """Merge absences that overlap, or between which the server did nothing but request votes."""
     merged: list[Absence] = []
     for absence in sorted(found, key=lambda absence: absence.begun):
         last = merged[-1] if merged else None

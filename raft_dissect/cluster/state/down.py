@@ -115,7 +115,7 @@ class _Server:
         return dict(self.closings())
 
     def _unwatched(self, refusal: Place, ended: Place | None) -> Place | None:
-        """Return the last refused connection if the server may have restarted unseen long before its absence ends."""
+        """Return the last refused connection, if the capture would not show a restart soon after it; otherwise None."""
         if (ended or self._evidence.end).time_ns - refusal.time_ns <= thresholds.RECONNECT_NS:
             return None
         # Recovery would be visible on an interface, which shows any client's next connection, or at the leader, which
@@ -192,7 +192,7 @@ class _Server:
                 yield Absence(self._name, "down", begun, begun, gap.until, evidence="closed")
 
     def closings(self) -> Iterator[tuple[Gap, Place]]:
-        """Yield each period that begins with the server's exit, and the packet of the exit's first disconnect."""
+        """Yield each period without connections that an exit began, and the packet of its first disconnect."""
         for gap, place in self._disconnections.items():
             last_ns = min(place.time_ns + thresholds.TOGETHER_NS, (gap.until or self._evidence.end).time_ns)
             ends = self._between(place.time_ns - thresholds.IN_FLIGHT_NS, last_ns)

@@ -125,7 +125,7 @@ def _are_large(failures: Iterable[Unreached]) -> bool:
 
 
 def _is_up(outage: Outage, evidence: Evidence) -> bool:
-    """Whether the receiver's host sent a packet, and a later attempt to reach it still failed.
+    """Whether the receiver's host was up during an outage: it sent a packet, and a later attempt still failed.
 
     A packet after the last failure proves nothing: the host may have recovered while TCP waits to retransmit.
     """

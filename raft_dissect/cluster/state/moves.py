@@ -71,7 +71,7 @@ def _campaigns_elsewhere(facts: ClusterFacts, server: ServerFact, lost: Unreache
 
 
 def _is_the_moved_server(facts: ClusterFacts, server: ServerFact, lost: Unreached) -> bool:
-    """Whether a sender is the unreachable server, given that it campaigns and no leader replicates to it."""
+    """Whether a sender is the unreachable server: it requests votes, and no leader replicates to it."""
     addresses = reachable_addresses(server)
     if server.first_seen is None or server.first_seen > lost.last or addresses in ([], [lost.address]):
         return False

@@ -60,7 +60,7 @@ class Quorum(NamedTuple):
 
     @property
     def shows_all(self) -> bool:
-        """Whether all voters are known. A capture at a follower shows only two servers, whatever the cluster's size."""
+        """Whether the capture reveals all voters. A capture at a follower shows only two servers in any cluster."""
         return self.is_known or self.declared_complete or len(self.voters) > _PAIR
 
     @property

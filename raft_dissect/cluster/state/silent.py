@@ -52,7 +52,8 @@ class _Server:
     def _absence(self, shown: Place, begun: Place, ended: Place | None, asked: Place | None = None) -> Absence:
         """Classify a silent period as a hung process if the host kept sending packets, and otherwise as unexplained.
 
-        `shown` is the packet to cite as evidence. `asked` is the first unanswered request, if it differs from `shown`.
+        `shown` is the packet to cite as evidence. `asked` is the first unanswered request, if that is a different
+        packet.
         """
         first_ns, last_ns = begun.time_ns + thresholds.TOGETHER_NS // 2, (ended or self._end).time_ns
         # Much later packets show only that the server recovered, whether from a pause or from a network fault.
