@@ -163,7 +163,8 @@ TOPICS: dict[str, Topic] = {
                 {
                     "LXD, Incus, MicroCeph": "no setting",
                     "MicroK8s": "`trailing` under `snapshot` in `tuning.yaml` in "
-                    "`/var/snap/microk8s/current/var/kubernetes/backend`",
+                    "`/var/snap/microk8s/current/var/kubernetes/backend`. Set `threshold` there too, because older "
+                    "releases otherwise use 0",
                     "dqlite": "`dqlite_node_set_snapshot_params()`, or `WithSnapshotParams()` in Go",
                     "C-Raft": "`raft_set_snapshot_trailing()`",
                 },
