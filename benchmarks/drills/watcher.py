@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from benchmarks.drills import clock
-from benchmarks.drills.scheduling import schedule
 from tests.support.rig.network import EDGE
 
 if TYPE_CHECKING:
@@ -67,8 +66,6 @@ class Watcher:
         has_started = "capturing on" in self._errors.read_text()
         if has_exited and not has_started:
             raise OSError(f"live did not start: {self._errors.read_text()[-2000:]}")
-        if not has_exited:
-            schedule(self._process.pid)  # `live` lowers its priority, and would fall behind on a busy machine
         return has_started
 
 
