@@ -12,6 +12,7 @@ from raft_dissect.capture import Capture, UnavailableError, open_capture
 from raft_dissect.dissection.client_waits import LongWaits, Waited
 from raft_dissect.streams import Engine
 from raft_dissect.streams.wrappers import FEW, is_wrapped, wrappers
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import (
     CaptureProblem,
     Diagnostic,
@@ -141,6 +142,7 @@ class Dissection:
             raise
         self._time = time
         self._time_ns = 0
+        self._read_ahead_ns = NEVER_NS
         self._begun = False
         self._nothing = MessageBatch.of([])  # the result of most ticks
 
@@ -189,6 +191,13 @@ class Dissection:
             raise RuntimeError("a Dissection can be iterated over only once; create another")
         self._begun = True
         return self._ticks(every_ns, together=together)
+
+    def limit_read_ahead(self, time_ns: int) -> None:
+        """End batches that span several ticks at the first tick at or after a time (nanoseconds since the epoch).
+
+        `observations` always include a batch's last packet, so they are exact only at the end of a batch.
+        """
+        self._read_ahead_ns = time_ns
 
     def take_clients(self) -> Sequence[ClientEvent]:
         """Return the events of dqlite clients since the last call; none without `clients`."""
@@ -268,7 +277,8 @@ class Dissection:
         times, begin = block.columns.times, block.begin
         while begin < block.end:
             yield from self._pass(beats, times[begin])
-            batch, begin = self._engine.feed_until(block.part(begin, block.end), beats.next_ns, every_ns)
+            rest = block.part(begin, block.end)
+            batch, begin = self._engine.feed_until(rest, beats.next_ns, every_ns, self._read_ahead_ns)
             self._time_ns = times[begin - 1]
             beats.skip_to(self._engine.statistics.last_ns or 0)
             yield batch, None

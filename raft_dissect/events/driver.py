@@ -41,7 +41,12 @@ class WatchDriver:
         """Consume a batch, and yield the polls up to its end."""
         if tick_ns is None:
             yield from self._take_ticks(batch)
-            return
+        else:
+            yield from self._take_tick(batch, tick_ns)
+        self._dissection.limit_read_ahead(self._watch.read_ahead_ns())
+
+    def _take_tick(self, batch: MessageBatch, tick_ns: int) -> Iterator[Poll]:
+        """Consume the batch that ends at a tick."""
         self._clusters.feed_batch(batch)
         self._watch.note(batch)
         arriving = self._dissection.arriving()

@@ -142,6 +142,17 @@ class Watch:
             return min(self.estimated.pace.due_ns(), self._forgot_ns + _FORGET_NS)
         return min(self._pace.silent_from_ns, self._forgot_ns + _FORGET_NS, self._pending_ns())
 
+    def read_ahead_ns(self) -> int:
+        """Return the time up to which packets can be read ahead of the polls.
+
+        A diagnosis must not see later activity, which would confirm a finding earlier than a live capture does.
+        """
+        due_ns = NEVER_NS
+        for state in self._clusters.values():
+            if state.findings is not None:
+                due_ns = min(due_ns, self._diagnosis_ns(state) if self._pace.was_steady else state.findings.due_ns)
+        return due_ns
+
     def _pending_ns(self) -> int:
         """Return the time at which the next poll for pending changes, timeouts or findings is due."""
         due_ns = NEVER_NS

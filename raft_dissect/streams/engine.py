@@ -165,11 +165,14 @@ class Engine:
         batch, _ = self.feed_until(block, NEVER)
         return batch
 
-    def feed_until(self, block: PacketBlock, until_ns: int, every_ns: int = 0) -> tuple[MessageBatch, int]:
+    def feed_until(
+        self, block: PacketBlock, until_ns: int, every_ns: int = 0, latest_ns: int = NEVER
+    ) -> tuple[MessageBatch, int]:
         """Process the packets before the given time. Return their events and the first unprocessed packet's index.
 
         If `every_ns` is given, that time is a tick of this interval. The batch then continues over further ticks while
-        only whole, consecutive messages or expected heartbeats arrive, and no timer expires.
+        only whole, consecutive messages or expected heartbeats arrive, and no timer expires, but not beyond the first
+        tick at or after `latest_ns`.
         """
         batch, fast = self._batch, self._fast
         batch.begin(block.buffer, block.file)
@@ -177,7 +180,7 @@ class Engine:
             return batch, block.end
         limit_ns = until_ns
         if every_ns:
-            due = min(fast.due, until_ns + _MAX_TICKS * every_ns)
+            due = min(fast.due, latest_ns, until_ns + _MAX_TICKS * every_ns)
             limit_ns = max(until_ns, due + -due % every_ns)
         fast.stop_at(until_ns, limit_ns, every_ns)
         columns = block.columns

@@ -23,6 +23,7 @@ from tests.support.paths import TEST_DATA
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from raft_dissect.diagnosis import Finding
     from raft_dissect.events import ClusterEvent
 
 
@@ -107,3 +108,18 @@ def test_heartbeats_that_are_read_ahead_do_not_hide_a_hung_server() -> None:
     found, _ = followed(path)
     assert "server_missing" in [event.kind for event, _ in found]
     assert found == emitted(path)
+
+
+def test_heartbeats_that_are_read_ahead_do_not_confirm_a_finding_early() -> None:
+    """A removed server is recognized once the leader has sent heartbeats to the others for two more seconds."""
+    path = TEST_DATA / "drills" / "3113-go-tls-4-removed-follower" / "at3.process.late.pcapng.xz"
+
+    def findings(*, together: bool) -> list[tuple[int, Finding]]:
+        dissection, clusters = Dissection(path), Clusters(Analysis)
+        driver = WatchDriver(clusters, Watch(clusters, dissection), dissection)
+        polls = (poll for tick in dissection.beats(TICK_NS, together=together) for poll in driver.take(*tick))
+        return [(now_ns, event.fact) for now_ns, events in polls for event in events if event.kind == "finding_begun"]
+
+    tick_by_tick = findings(together=False)
+    assert "former_member" in [finding.kind for _, finding in tick_by_tick]
+    assert findings(together=True) == tick_by_tick
