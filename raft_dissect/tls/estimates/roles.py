@@ -21,7 +21,13 @@ _LARGE = 1000
 """A record of at least this many bytes holds log entries, or part of a longer message."""
 _TLS_1_3_OVERHEAD = 17
 """The overhead of a TLS 1.3 record. The AEAD overheads of TLS 1.2, 16 and 24 bytes, are multiples of 8 instead."""
-_RESPONSES = (40, 48)
+_SEVERAL_RESPONSES = frozenset(
+    size
+    for overhead in (_TLS_1_3_OVERHEAD, 16, 24)
+    for response in (40, 48)
+    for size in range(overhead + response, _LARGE, response)
+)
+"""The sizes of the records that can consist of whole responses."""
 _PROOF = 3
 """A connection is classified as Raft after this many unanswered records of plausible sizes."""
 _PROOF_NS = 30_000_000
@@ -41,11 +47,7 @@ def is_response(size: int, previous: bool | None) -> bool:
     """
     if size <= _MAX_RESPONSE:
         return True
-    if size <= _MAX_HEARTBEAT or size >= _LARGE:
-        return False
-    overheads = (_TLS_1_3_OVERHEAD, 16, 24)
-    fits = any((size - overhead) % response == 0 for overhead in overheads for response in _RESPONSES)
-    return fits and previous is not False
+    return size > _MAX_HEARTBEAT and previous is not False and size in _SEVERAL_RESPONSES
 
 
 class Candidate:
