@@ -25,9 +25,11 @@ class Timeline:
     def add(self, first: Place, last: Place, join_ns: int = 0) -> None:
         """Add an interval, and merge it with any existing interval that is at most `join_ns` away."""
         edges = self.edges
-        low = bisect_left(edges, (first[0] - join_ns,))
-        high = bisect_right(edges, (last[0] + join_ns + 1,))
-        low, high = low - low % 2, high + high % 2
+        low = high = len(edges)
+        if edges and edges[-1][0] >= first[0] - join_ns:  # otherwise it follows all intervals, as most do
+            low = bisect_left(edges, (first[0] - join_ns,))
+            high = bisect_right(edges, (last[0] + join_ns + 1,))
+            low, high = low - low % 2, high + high % 2
         if low < high:
             first, last = min(first, edges[low]), max(last, edges[high - 1])
         edges[low:high] = first, last
@@ -36,8 +38,9 @@ class Timeline:
 
     def update(self, other: Timeline, join_ns: int = 0) -> None:
         """Add every interval of another timeline."""
-        for first, last in other.intervals():
-            self.add(first, last, join_ns)
+        edges = other.edges
+        for number in range(0, len(edges), 2):
+            self.add(edges[number], edges[number + 1], join_ns)
 
     def intervals(self, since_ns: int = 0) -> list[tuple[Place, Place]]:
         """Return the intervals that end at or after `since_ns`."""
@@ -105,6 +108,7 @@ class Activity:
         """Return the timeline of all packets so far."""
         if self._timeline is None:
             self._timeline = Timeline()
-        if self._first is not None:
-            self._timeline.add(self._first, Place(self.last_ns, self._last_frame, self._last_file))
+        edges, last = self._timeline.edges, (self.last_ns, self._last_frame, self._last_file)
+        if self._first is not None and not (edges and edges[-1] == last):
+            self._timeline.add(self._first, Place(*last))
         return self._timeline

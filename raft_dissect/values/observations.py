@@ -54,15 +54,8 @@ EvidenceKind = Literal[
 - `selective`: small segments arrived, but a large one did not.
 """
 _PAYLOAD_KINDS: tuple[EvidenceKind, ...] = ("sent", "served")
-_CONNECTION_KINDS: tuple[EvidenceKind, ...] = (
-    *_PAYLOAD_KINDS,
-    "accepted",
-    "lived",
-    "held",
-    "brief",
-    "greeted",
-    "stalled",
-)
+_INTERVAL_KINDS: tuple[EvidenceKind, ...] = ("accepted", "lived", "held", "brief", "greeted", "stalled")
+"""The kinds of evidence of which a connection provides at most one interval."""
 _is_over = attrgetter("is_over")
 
 
@@ -216,14 +209,15 @@ class ObservedConnection:
         if evidence_kind in _PAYLOAD_KINDS:
             activity = self.sent if evidence_kind == "sent" else self.served
             return activity.timeline() if activity.last_ns else None
-        places = self._places(evidence_kind)
+        places = self.places(evidence_kind)
         if not places:
             return None
         found = Timeline()
         found.edges = [min(places), max(places)]
         return found
 
-    def _places(self, evidence_kind: EvidenceKind) -> list[Place]:
+    def places(self, evidence_kind: EvidenceKind) -> list[Place]:
+        """Return the packets that span the one interval of evidence other than payload; empty if there is none."""
         if evidence_kind == "lived":
             return [] if self.is_brief else self._lifetime(self.served, of_client=False)
         if evidence_kind == "held":
@@ -340,10 +334,12 @@ class Connections:
         finished = [connection for connection in self.open if connection.is_over]
         self.open = [connection for connection in self.open if not connection.is_over]
         for connection in finished:
-            for evidence_kind in _CONNECTION_KINDS:
-                timeline = connection.timeline(evidence_kind)
-                if timeline is not None:
-                    self._timeline(evidence_kind).update(timeline, PAUSE_NS if evidence_kind in _PAYLOAD_KINDS else 0)
+            for evidence_kind in _PAYLOAD_KINDS:
+                if timeline := connection.timeline(evidence_kind):
+                    self._timeline(evidence_kind).update(timeline, PAUSE_NS)
+            for evidence_kind in _INTERVAL_KINDS:
+                if places := connection.places(evidence_kind):
+                    self._timeline(evidence_kind).add(min(places), max(places))
             if connection.round_trips is not None:
                 self._round_trips = self._round_trips or Histogram()
                 self._round_trips.merge(connection.round_trips)
