@@ -146,6 +146,8 @@ class Engine:
         self._lingering: deque[tuple[int, bytes, Connection]] = deque()  # with the key of one direction
         self._forgot = False
         self._has_process = False
+        self._within_payloads: list[Direction] | None = None
+        """The directions inside a payload, or None after a packet or timer. Idle ticks need not scan for them."""
 
     def sample(self, room: int) -> None:
         """Keep the payloads of the next messages with new entries, up to the given total number of bytes."""
@@ -240,8 +242,10 @@ class Engine:
 
     def arriving(self) -> list[Arrival]:
         """Return the messages whose payload is still arriving, each with the bytes received so far."""
+        if self._within_payloads is None:
+            self._within_payloads = within_payloads(self._directions)
         found = []
-        for direction in within_payloads(self._directions):
+        for direction in self._within_payloads:
             message = direction.framer.arriving
             if message is not None:
                 direction.catch_up()
@@ -285,6 +289,7 @@ class Engine:
         return dict.fromkeys(direction.connection for direction in self._directions.values())
 
     def _count_packets(self, packets: int, size: int, time_ns: int) -> None:
+        self._within_payloads = None
         statistics = self.statistics
         statistics.packets += packets
         statistics.bytes += size
@@ -533,6 +538,7 @@ class Engine:
 
     def _run_timers(self) -> None:
         """Run the timers that have expired."""
+        self._within_payloads = None
         while self._waiting and self._waiting[0][0] <= self._fast.now:
             _, _, connection, direction = heappop(self._waiting)
             if connection.closed:

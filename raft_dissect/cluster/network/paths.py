@@ -8,6 +8,7 @@ from itertools import chain
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.cache import FactCache
 from raft_dissect.cluster.facts import FIRST_EVENTS, PathEvent, PathFact
 from raft_dissect.cluster.network.evidence import RaftLink, Topology, topology
 from raft_dissect.cluster.servers.address_history import AddressHistory
@@ -41,18 +42,21 @@ _TOGETHER_NS = 1_000_000_000
 class _Events:
     """The events of a path or of a pair of addresses, with repetitions merged."""
 
-    __slots__ = ("counts", "hole", "interrupted", "kept")
+    __slots__ = ("added", "counts", "hole", "interrupted", "kept")
 
     def __init__(self) -> None:
         self.kept: list[PathEvent] = []
         self.hole: tuple[Place, Place] | None = None
         """The range in which connection events were dropped to save memory."""
         self.counts: dict[PathEventKind, int] = {}
+        self.added = 0
+        """The number of events so far, before merging."""
         self.interrupted = False
         """Whether a connection has succeeded since the last event. If so, the next failure starts a new event."""
 
     def add(self, event: PathEvent, *, join: bool = False) -> None:
         """Append an event. With `join`, merge it into the previous event if both are of the same kind."""
+        self.added += 1
         self.counts[event.kind] = self.counts.get(event.kind, 0) + 1
         last = self.kept[-1] if self.kept else None
         if join and not self.interrupted and last is not None and last.kind == event.kind:
@@ -91,6 +95,12 @@ class _Path:
         self.times: list[int] = []
         """Sorted retransmission times, in nanoseconds since the epoch."""
         self.first: Place | None = None
+
+    @property
+    def version(self) -> object:
+        """A value that changes with the path's untimed fact; None if that fact depends on the time of the poll."""
+        events = self.events
+        return None if len(events.kept) > _LEAST or self.first is None else (self.first, events.added, len(events.kept))
 
     def seen(self, place: Place) -> None:
         """Record evidence that the path exists."""
@@ -141,6 +151,7 @@ class Paths:
         """The observations of the whole capture; empty until the first stream."""
         self._topology: tuple[object, Topology] | None = None
         self._changes = 0
+        self._cache: FactCache[tuple[Server, Server], PathFact] = FactCache(servers)
         self._untimed: tuple[object, tuple[PathFact, ...]] = None, ()
         """The cache key and the result of the latest `facts` call without round-trip times."""
 
@@ -284,10 +295,12 @@ class Paths:
         streams: dict[tuple[Server, Server], list[Stream]] = {}  # the open streams
         for stream in self._streams.values():
             streams.setdefault(self._ends(stream), []).append(stream)
-        return tuple(
-            _fact(key, paths, streams.get(key, []), failed.get(key, []), end, since_ns, timed)
-            for key, paths in merged.items()
-        )
+
+        def make(key: tuple[Server, Server]) -> PathFact:
+            return _fact(key, merged[key], streams.get(key, []), failed.get(key, []), end, since_ns, timed)
+
+        versions = (None if key in failed or len(paths) > 1 else paths[0].version for key, paths in merged.items())
+        return tuple(self._cache.get(list(merged), versions, make, None if timed else since_ns))
 
     def _ends(self, stream: Stream) -> tuple[Server, Server]:
         return _resolved((self._servers.sender(stream), self._servers.receiver(stream)))
