@@ -8,6 +8,7 @@ To add a goal, add a line to `GOALS`. The goals are for the compiled build.
 from __future__ import annotations
 
 import argparse
+import sys
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -74,6 +75,7 @@ class _Bench:
             packets = f"{self._capture(goal.capture, goal.scale).packets:,}"
             measured = f"{ours.cpu:.2f}", f"{ours.peak / 1e6:.0f}", f"{goal.versus}: {other.cpu:.2f}"
             rows.append((goal.capture, packets, f"`{command}`", *measured, *_verdict(goal, ours, other)))
+            print(*rows[-1], sep=" | ", file=sys.stderr)  # a run takes many minutes, and may be interrupted
         return rows
 
     def _run(self, command: str, name: str, scale: float) -> Measure:
