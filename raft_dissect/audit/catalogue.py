@@ -17,6 +17,7 @@ from raft_dissect.audit.rules import (
     log_matching,
     membership,
     monotonicity,
+    performance,
     replication,
     responses,
     snapshot,
@@ -52,6 +53,7 @@ _GROUPS = (
     (transfer, transfer.TransferRules),
     (liveness, liveness.LivenessRules),
     (availability, availability.AvailabilityRules),
+    (performance, performance.PerformanceRules),
 )
 GROUPS: tuple[type[Group], ...] = tuple(group for _, group in _GROUPS)
 _DECLARED = [value for module, _ in _GROUPS for value in vars(module).values() if isinstance(value, Rule)]
