@@ -7,6 +7,13 @@ from typing import TYPE_CHECKING
 
 from raft_dissect import wire
 from raft_dissect.audit.group import Group
+from raft_dissect.audit.header_limits import (
+    LIMITED_FIELDS,
+    alternatives,
+    describe_lengths,
+    invalid_bits,
+    is_valid_length,
+)
 from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import receiver_of, sender_of
@@ -175,30 +182,8 @@ _HEAD = 40
 _TRAILER = 8
 _MAX_SHAPES = 4096
 """Size of the cache of valid preambles."""
-_VARIABLE = (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT)
 
 
-def _limited(form: table.Form) -> list[tuple[str, int, int, int]]:
-    """Return (name, start offset, end offset, maximum) for each field that has a maximum valid value."""
-    limited = []
-    offset = 0
-    for field in form.fields:
-        most = {"boolean": 1, "bits": (1 << len(field.bits)) - 1}.get(
-            field.kind, 1 if field.name == "features" else None
-        )
-        if most is not None:
-            limited.append((field.name, offset, offset + field.size, most))
-        offset += field.size
-    return limited
-
-
-_LIMITED = {
-    (message.number, form.version, sum(field.size for field in form.fields)): _limited(form)
-    for message in table.MESSAGES
-    if message.number not in _VARIABLE
-    for form in message.forms
-}
-"""The fields that have a maximum in each fixed-size header, by message type, version and header length."""
 _OF_PREAMBLES = TYPE, LENGTH, VERSION
 _RIGHT_ENTRIES = frozenset((type_, 0) for type_ in table.ENTRY_TYPES)
 """The valid combinations of entry type and entry size modulo 8."""
@@ -267,7 +252,7 @@ class EncodingRules(Group):
         if good:
             if len(self._shapes) >= _MAX_SHAPES:
                 self._shapes.clear()
-            self._shapes[step.message.preamble] = _above(type_, version, length)
+            self._shapes[step.message.preamble] = invalid_bits(type_, version, length)
 
     def _reserved(self, step: Step, zero: bool) -> bool:
         if zero:
@@ -277,7 +262,7 @@ class EncodingRules(Group):
         return zero
 
     def _length(self, step: Step, type_: int, version: int, length: int) -> bool:
-        if _is_length(type_, length):
+        if is_valid_length(type_, length):
             if self._too_long(step.coverage, step.message.preamble, step.place):
                 return False
             self.judge.hold(LENGTH)
@@ -287,7 +272,7 @@ class EncodingRules(Group):
             LENGTH,
             step,
             f"{step.message.name} with a header of {length} bytes",
-            f"; expected {_lengths(type_)}",
+            f"; expected {describe_lengths(type_)}",
             severity="note" if newer else None,
         )
         return False
@@ -309,15 +294,15 @@ class EncodingRules(Group):
         )
 
     def _version(self, step: Step, type_: int, version: int, length: int) -> bool:
-        lengths = {size for number, known, size in _LIMITED if (number, known) == (type_, version)}
-        if version == 0 or length in lengths or not _is_length(type_, length):
+        lengths = {size for number, known, size in LIMITED_FIELDS if (number, known) == (type_, version)}
+        if version == 0 or length in lengths or not is_valid_length(type_, length):
             self.judge.hold(VERSION)
             return True
         what = f"{step.message.name} of {length} bytes with version {version}"
         if version not in table.VERSIONS:
             self._find(VERSION, step, what, "; no known release writes that version", severity="note")
         elif lengths:
-            self._find(VERSION, step, what, f"; that version has {_alternatives(lengths)} bytes")
+            self._find(VERSION, step, what, f"; that version has {alternatives(lengths)} bytes")
         else:
             self._find(VERSION, step, what, "; all releases use version 0 for this message")
         return False
@@ -363,7 +348,7 @@ class EncodingRules(Group):
         elif left == 0:
             what = f"AppendEntries with {n_entries} entries but without the usual 8 trailing bytes"
             self._find(COUNT, step, what, severity="warning")
-        elif _is_length(step.type, step.message.preamble.header_length):
+        elif is_valid_length(step.type, step.message.preamble.header_length):
             room = n_entries + left // table.ENTRY_LENGTH
             what = f"AppendEntries with {n_entries} entries in a header that has room for {room}"
             self._find(COUNT, step, what)
@@ -473,7 +458,7 @@ class EncodingRules(Group):
         left = len(header) - _HEAD - 8 - length
         if left in (0, _TRAILER):
             self.judge.hold(SNAPSHOT)
-        elif _is_length(step.type, len(header)):
+        elif is_valid_length(step.type, len(header)):
             what = f"InstallSnapshot with a configuration of {length} bytes"
             self._find(SNAPSHOT, step, what, f" in a header of {len(header)} bytes, which leaves {left} extra bytes")
         data = header[_HEAD : _HEAD + length]
@@ -504,7 +489,7 @@ class EncodingRules(Group):
 
     def _flags(self, step: Step) -> None:
         preamble = step.message.preamble
-        limited = _LIMITED.get(preamble[:3])
+        limited = LIMITED_FIELDS.get(preamble[:3])
         if limited is None:
             if preamble.version not in table.VERSIONS:
                 self.judge.skip(FLAGS, "unknown_release")
@@ -546,36 +531,11 @@ class EncodingRules(Group):
         )
 
 
-def _above(type_: int, version: int, length: int) -> int:
-    """Return a mask of the header bits that are set only if a field exceeds its maximum."""
-    limited = _LIMITED.get((type_, version, length), ())
-    return sum((1 << 8 * end) - (most + 1 << 8 * start) for _, start, end, most in limited)
-
-
-def _is_length(type_: int, length: int) -> bool:
-    """Whether some release writes this header length for this type, in any version."""
-    if type_ in _VARIABLE:
-        return wire.is_plausible(type_, 0, length)
-    return any((number, size) == (type_, length) for number, _, size in _LIMITED)
-
-
-def _lengths(type_: int) -> str:
-    if type_ == table.APPEND_ENTRIES:
-        return "48 plus 16 per entry"
-    if type_ == table.INSTALL_SNAPSHOT:
-        return "48 or 56 plus the configuration"
-    return _alternatives({size for number, _, size in _LIMITED if number == type_})
-
-
-def _alternatives(numbers: set[int]) -> str:
-    return " or ".join(map(str, sorted(numbers)))
-
-
 def _broken_rule(malformed: Malformed, preamble: wire.Preamble) -> Rule:
     """Return the rule that malformed bytes violate."""
     if preamble.type not in table.MESSAGE_NAMES:
         return TYPE
-    if malformed.part == "preamble" or not _is_length(preamble.type, preamble.header_length):
+    if malformed.part == "preamble" or not is_valid_length(preamble.type, preamble.header_length):
         return LENGTH
     return COUNT if preamble.type == table.APPEND_ENTRIES else SNAPSHOT
 
