@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from operator import attrgetter
-from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from raft_dissect.report import formatters
 from raft_dissect.report.cells import (
     column,
     count,
@@ -22,7 +22,6 @@ from raft_dissect.report.cells import (
     time,
 )
 from raft_dissect.report.names import addresses_of
-from raft_dissect.report.rates import data_unknown, leading_seconds, per_second, rate
 from raft_dissect.report.tables import FACTS
 from raft_dissect.report.words import (
     ABSENCES,
@@ -31,40 +30,18 @@ from raft_dissect.report.words import (
     ELECTION_CAUSES,
     LEADERLESS_CAUSES,
     LEADERLESS_ENDS,
-    LINK_FAULTS,
     REASONS,
     REJECTIONS,
     SNAPSHOT_OUTCOMES,
-    TERM_CAUSES,
-    TRANSFER_REASONS,
     UNREACHED,
-    roles,
 )
 from raft_dissect.util import units
-from raft_dissect.util.addresses import is_place
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from raft_dissect.cluster import ClusterFacts
-    from raft_dissect.cluster.facts import (
-        ConfigurationFact,
-        Election,
-        LinkFault,
-        PathFact,
-        Refusal,
-        Rejection,
-        ReplicationFact,
-        ServerFact,
-        Snapshot,
-        TermChange,
-        Transfer,
-        Written,
-    )
     from raft_dissect.report.cells import Cell, Column
-    from raft_dissect.report.html.context import Context
-    from raft_dissect.report.text.page import Page
-    from raft_dissect.report.writer import Writer
 
 
 class Section(NamedTuple):
@@ -77,193 +54,6 @@ class Section(NamedTuple):
     """Legend of the text table."""
     html_note: str = ""
     """Legend of the HTML table."""
-
-
-# Cell formatters
-
-
-def _role(fact: ServerFact, writer: Writer, facts: ClusterFacts) -> str:
-    configuration = facts.configuration
-    if not fact.roles:
-        return writer.nothing
-    if configuration and all(member.id != fact.name for member in configuration.servers):
-        return "removed"
-    return str(fact.roles[-1])
-
-
-def _seen(fact: ServerFact, page: Page, _: object) -> str:
-    return f"{page.time(fact.first_seen)} - {page.time(fact.last_seen)}" if fact.first_seen else "never"
-
-
-def _granted(fact: Election, *_: object) -> str:
-    return f"{'?' if fact.unread else len(fact.granted)} of {len(fact.requests)}"
-
-
-def _granted_by(fact: Election, context: Context, _: object) -> str:
-    return context.servers(fact.granted) + (f"; not captured: {context.servers(fact.unread)}" if fact.unread else "")
-
-
-def _refused_by(refused: Sequence[Refusal], context: Context) -> str:
-    # Repeated requests get repeated refusals.
-    reasons = dict.fromkeys((refusal.voter, refusal.reason) for refusal in refused)
-    return ", ".join(f"{context.server(voter)} ({REASONS[reason]})" for voter, reason in reasons)
-
-
-def _absence(fact: Election, *_: object) -> str:
-    silent = "" if fact.silent_seconds is None else f" for {units.duration(fact.silent_seconds)}"
-    return ELECTION_CAUSES[fact.cause] + silent
-
-
-def _per_second(fact: ReplicationFact, writer: Writer, facts: ClusterFacts) -> str:
-    return rate(per_second(fact.entries, leading_seconds(fact, facts.leaders)), writer.nothing)
-
-
-def _data(fact: ReplicationFact, writer: Writer, _: object) -> str:
-    return writer.nothing if data_unknown(fact) else units.size(fact.bytes)
-
-
-def _data_per_second(fact: ReplicationFact, writer: Writer, facts: ClusterFacts) -> str:
-    data = None if data_unknown(fact) else per_second(fact.bytes, leading_seconds(fact, facts.leaders))
-    return writer.nothing if data is None else units.size(round(data))
-
-
-def _most_behind(fact: ReplicationFact, writer: Writer, _: object) -> str:
-    return f"{max(lag.entries for lag in fact.lag):,}" if fact.lag else writer.nothing
-
-
-def _commit(part: str) -> Cell:
-    """Format the commit latency, or an upper bound for it if the commit is visible only in a later heartbeat."""
-
-    def cell(fact: ReplicationFact, writer: Writer, _: object) -> str:
-        if fact.commit_seconds is not None:
-            return units.duration(getattr(fact.commit_seconds, part))
-        most = fact.commit_at_most_seconds
-        return writer.nothing if most is None else f"< {units.duration(getattr(most, part))}"
-
-    return cell
-
-
-def _up_to(fact: Snapshot, writer: Writer, _: object) -> str:
-    return "/".join(writer.unknown if part is None else str(part) for part in (fact.last_index, fact.last_term))
-
-
-def _resent(fact: PathFact, page: Page, _: object) -> str:
-    if not fact.retransmissions:
-        return page.nothing
-    share = f" {100 * fact.retransmissions / fact.segments:.2g}%" if fact.segments else ""
-    return f"{fact.retransmissions:,}{share}"
-
-
-def refusals(refused: Sequence[Refusal], page: Page) -> list[str]:
-    """Return one phrase for each reason why votes were refused, listing each refusing voter once."""
-    by_reason: dict[str, set[str]] = {}
-    for refusal in refused:
-        by_reason.setdefault(REASONS[refusal.reason], set()).add(page.server(refusal.voter))
-    return [f"refused by {', '.join(sorted(voters))} ({reason})" for reason, voters in sorted(by_reason.items())]
-
-
-def _because(fact: Transfer, page: Page, _: object) -> str:
-    if fact.reason is None:
-        return page.nothing
-    return ", ".join(refusals(fact.refused, page)) or TRANSFER_REASONS[fact.reason]
-
-
-def _because_of(fact: Transfer, context: Context, _: object) -> str:
-    if fact.reason is None:
-        return context.nothing
-    return TRANSFER_REASONS[fact.reason] + (f" by {_refused_by(fact.refused, context)}" if fact.refused else "")
-
-
-def _by_role(fact: ConfigurationFact, writer: Writer) -> dict[str | int, list[str]]:
-    """Group the names in a configuration by role, in order of first appearance."""
-    by_role: dict[str | int, list[str]] = {}
-    for member in fact.servers:
-        by_role.setdefault(member.role_name, []).append(writer.server(member.id))
-    return by_role
-
-
-def _roles(fact: ConfigurationFact, page: Page, _: object) -> str:
-    return roles(_by_role(fact, page))
-
-
-def _in_role(role: str) -> Cell:
-    return lambda fact, context, _: " ".join(_by_role(fact, context).get(role, ())) or context.nothing
-
-
-def _spares(fact: ConfigurationFact, context: Context, _: object) -> str:
-    """List the spares, and servers with an undefined role."""
-    spares = (member for member in fact.servers if member.role_name == "spare")
-    others = (member for member in fact.servers if isinstance(member.role_name, int))
-    names = [context.server(member.id) for member in spares]
-    names += [f"{context.server(member.id)} (role {member.role})" for member in others]
-    return " ".join(names) or context.nothing
-
-
-def _why(fact: TermChange, *_: object) -> str:
-    return "first seen" if fact.old is None and fact.cause != "election" else TERM_CAUSES[fact.cause]
-
-
-def _rejected(facts: ClusterFacts) -> list[SimpleNamespace]:
-    """Group rejections by kind, servers, term and reason. Each row shows a group's first rejection and its count."""
-    groups: dict[tuple[object, ...], list[Rejection]] = {}
-    for fact in facts.rejections:
-        groups.setdefault((fact.kind, fact.by, fact.of, fact.term, fact.reason), []).append(fact)
-    return [SimpleNamespace(**same[0]._asdict(), times=len(same), all=same) for same in groups.values()]
-
-
-def _indexes(fact: SimpleNamespace, writer: Writer, _: object) -> str:
-    indexes = [rejection.rejected for rejection in fact.all if rejection.rejected is not None]
-    return _range(min(indexes), max(indexes)) if indexes else writer.nothing
-
-
-def _tree(fact: Written, *_: object) -> str:
-    if fact.kind == "other":
-        return "other pages"
-    if fact.likely_table is not None:
-        probably = "index, probably of" if fact.kind == "index" else "probably"
-        return f"{probably} {fact.likely_table}, page {fact.page}"
-    name = fact.index_name or (f"of {fact.table}" if fact.table else f"at page {fact.page}")
-    return fact.table if fact.kind == "table" and fact.table else f"{fact.kind} {name}"
-
-
-def _row(fact: Written, writer: Writer, _: object) -> str:
-    return writer.nothing if fact.row is None else f"{fact.row} ({fact.row_entries:,} entries)"
-
-
-def link_fault(fact: LinkFault, *_: object) -> str:
-    """Describe a link fault, with its loss rate if that was measured."""
-    return LINK_FAULTS[fact.kind] + ("" if fact.loss_rate is None else f" ({fact.loss_rate:.0%})")
-
-
-def _lasted(fact: Any, page: Page, _: object) -> str:
-    return f"~{page.between(fact.first, fact.last)}"
-
-
-def _real_address(address: str) -> str:
-    return address if is_place(address) else "(placeholder)"
-
-
-def _endpoint(name: str) -> Cell:
-    """Format a server that was inferred from TLS traffic.
-
-    Show its full address if it shares a host with another server, and `all` if the attribute is None.
-    """
-
-    def cell(fact: Any, page: Page, facts: Any) -> str:
-        endpoint = getattr(fact, name)
-        if endpoint is None:
-            return "all"
-        shares_host = sum(peer.address.host == endpoint.host for peer in facts.peers) > 1
-        return page.server(str(endpoint) if shares_host else endpoint.host)
-
-    return cell
-
-
-def _range(first: int, last: int) -> str:
-    return str(first) if last <= first else f"{first}-{last}"
-
-
-# Section definitions
 
 
 def _columns(kind: Callable[[str], Cell], /, **titles: str) -> list[Column]:
@@ -299,9 +89,9 @@ SECTIONS: dict[str, Section] = {
         column("~address|", lambda fact, *_: " ".join(addresses_of(fact))),
         column("|server", lambda fact, context, _: context.titled_server(fact.name)),
         column("|addresses", lambda fact, context, _: " ".join(addresses_of(fact)) or context.nothing),
-        column("role", _role),
+        column("role", formatters.latest_role),
         *_columns(text, family="family"),
-        column("active|", _seen),
+        column("active|", formatters.seen_period),
         column("|first seen", lambda fact, page, _: page.time(fact.first_seen) if fact.first_seen else "never"),
         *_columns(time, last_seen="|last seen"),
         column("|restarts", lambda fact, context, _: context.frames(fact.restarts)),
@@ -345,7 +135,7 @@ SECTIONS: dict[str, Section] = {
         "Link faults",
         "link_faults",
         column("link", pair("sender", "receiver")),
-        column("~fault", link_fault),
+        column("~fault", formatters.link_fault),
         *_columns(time, place="from", ended="to"),
         *_columns(count, times="|#lost packets"),
         _FRAME,
@@ -359,11 +149,11 @@ SECTIONS: dict[str, Section] = {
         _TERM,
         column("round", lambda fact, *_: "pre-vote" if fact.pre_vote else "vote"),
         *_columns(display_word(ELECTION_CAUSES), cause="~cause|"),
-        column("|cause", _absence),
-        column("granted|", _granted),
+        column("|cause", formatters.election_cause),
+        column("granted|", formatters.granted_count),
         column("|requested from", lambda fact, context, _: context.servers(fact.requests)),
-        column("|granted by", _granted_by),
-        column("|refused by", lambda fact, context, _: _refused_by(fact.refused, context) or context.nothing),
+        column("|granted by", formatters.granted_by),
+        column("|refused by", lambda fact, context, _: formatters.refused_by(fact.refused, context) or context.nothing),
         *_columns(text, outcome="outcome"),
         column("|#took", lambda fact, context, _: units.duration(fact.seconds) if fact.seconds else context.nothing),
         _FRAME,
@@ -374,11 +164,11 @@ SECTIONS: dict[str, Section] = {
         "replication",
         *_LEADER_AND_FOLLOWER,
         *_columns(count, entries="#entries"),
-        column("#per s|#per second", _per_second),
-        column("#data", _data),
-        column("#per s|#per second", _data_per_second),
+        column("#per s|#per second", formatters.entries_per_second),
+        column("#data", formatters.data_size),
+        column("#per s|#per second", formatters.data_per_second),
         *_columns(count, again="#resent"),
-        column("#lag|#max lag", _most_behind),
+        column("#lag|#max lag", formatters.peak_lag),
         _FRAME,
         note="per s: rate while leader; resent: entries sent more than once; lag: maximum, in entries",
         html_note="Rates cover the time as leader between the first and the last request to the follower. Resent and "
@@ -403,7 +193,7 @@ SECTIONS: dict[str, Section] = {
         *_columns(part_of("ack_seconds"), p50="#p50", p99="#p99"),
         *_columns(duration, network_seconds="#network"),
         *_columns(part_of("store_seconds"), p50="#disk p50", p99="#disk p99"),
-        *_columns(_commit, p50="#commit|#commit p50", p99="|#commit p99"),
+        *_columns(formatters.commit_latency, p50="#commit|#commit p50", p99="|#commit p99"),
         *_columns(frame, place="|#frame"),
         note="acked, none: requests with and without a response; p50, p99: response time; network: minimum TCP "
         "round-trip time; disk: response time for new entries, including the follower's disk write; commit: median "
@@ -435,7 +225,10 @@ SECTIONS: dict[str, Section] = {
         _LINK,
         *_columns(server, follower="|follower", leader="|leader"),
         _TERM,
-        column("overwritten|", lambda fact, *_: _range(fact.first_index, fact.first_index + fact.entries - 1)),
+        column(
+            "overwritten|",
+            lambda fact, *_: formatters.index_range(fact.first_index, fact.first_index + fact.entries - 1),
+        ),
         *_columns(text, first_index="|#from index"),
         _FRAME,
     ),
@@ -445,7 +238,7 @@ SECTIONS: dict[str, Section] = {
         *_columns(time, started="time"),
         column("link|", pair("leader", "follower")),
         *_columns(server, leader="|leader", follower="|follower"),
-        column("up to|#up to", _up_to),
+        column("up to|#up to", formatters.snapshot_end),
         *_columns(size, bytes="#size"),
         *_columns(duration, seconds="#sent in"),
         column("#response|#response after", lambda fact, writer, _: writer.between(fact.started, fact.answered)),
@@ -456,12 +249,12 @@ SECTIONS: dict[str, Section] = {
         "Writes",
         attrgetter("writes"),
         *_columns(text, database="database"),
-        column("~table or index", _tree),
+        column("~table or index", formatters.table_or_index),
         *_columns(count, entries="#entries"),
         column("#share|#share of entries", lambda fact, *_: f"{100 * fact.entries / fact.of_entries:.0f}%"),
         *_columns(size, bytes="#data"),
         *_columns(lambda name: text(name, lambda value: f"~{units.size(value)}"), changed_bytes="#changed"),
-        column("|most written row", _row),
+        column("|most written row", formatters.top_row),
         _FRAME,
         note="entries: log entries that modified the table or index; data: replicated pages; changed: bytes that "
         "differ from the previous version of these pages",
@@ -473,7 +266,7 @@ SECTIONS: dict[str, Section] = {
         "paths",
         column("~link|", pair("sender", "receiver")),
         *_columns(some, opened="#open|", refused="#refused|", unanswered="#silent|", resets="#reset|", closed="#fin|"),
-        column("#retrans|", _resent),
+        column("#retrans|", formatters.retransmissions),
         *_columns(some, zero_windows="#win0|"),
         *_columns(server, sender="|from", receiver="|to"),
         *_columns(count, opened="|#opened", refused="|#refused", unanswered="|#unanswered", resets="|#reset"),
@@ -505,8 +298,8 @@ SECTIONS: dict[str, Section] = {
         *_columns(server, leader="|leader", target="|target"),
         _TERM,
         *_columns(text, outcome="outcome"),
-        column("~reason|", _because),
-        column("|reason", _because_of),
+        column("~reason|", formatters.transfer_reason),
+        column("|reason", formatters.transfer_reason_html),
         _FRAME,
     ),
     "configurations": _section(
@@ -516,10 +309,10 @@ SECTIONS: dict[str, Section] = {
         *_columns(text, conf_index="#index"),
         *_columns(text, term="|#term"),
         *_columns(text, change="change"),
-        column("~servers|", _roles),
-        column("|voters", _in_role("voter")),
-        column("|standbys", _in_role("standby")),
-        column("|spares", _spares),
+        column("~servers|", formatters.configuration_roles),
+        column("|voters", formatters.in_role("voter")),
+        column("|standbys", formatters.in_role("standby")),
+        column("|spares", formatters.spares),
         column("committed", lambda fact, *_: COMMITTED[fact.committed]),
         column("|#decided in", lambda fact, context, _: context.frame(fact.decided_at, row=False)),
         _FRAME,
@@ -529,7 +322,7 @@ SECTIONS: dict[str, Section] = {
         "address_changes",
         _TIME,
         *_columns(server, server="server"),
-        *_columns(lambda name: text(name, _real_address), old="from", new="~to"),
+        *_columns(lambda name: text(name, formatters.real_address), old="from", new="~to"),
         *_columns(text, conf_index="#index"),
         _FRAME,
     ),
@@ -540,20 +333,20 @@ SECTIONS: dict[str, Section] = {
         *_columns(server, server="server"),
         column("term|", lambda fact, page, _: f"{page.unknown if fact.old is None else fact.old} > {fact.new}"),
         *_columns(text, old="|#old", new="|#new"),
-        column("~cause", _why),
+        column("~cause", formatters.term_cause),
         _FRAME,
         topic="leadership",
     ),
     "rejections": _section(
         "Rejections",
-        _rejected,
+        formatters.grouped_rejections,
         _TIME,
         *_columns(count, times="#n|#times"),
         column("link|", pair("by", "of")),
         *_columns(server, by="|rejected by", of="|sender"),
         _TERM,
         *_columns(display_word(REJECTIONS), kind="rejected|request"),
-        column("index|#index", _indexes),
+        column("index|#index", formatters.rejected_indexes),
         *_columns(display_word(REASONS), reason="~reason"),
         _FRAME,
         topic="leadership",
@@ -604,7 +397,7 @@ SEALED: dict[str, Section] = {
     "sealed_servers": _section(
         "Encrypted traffic: servers (~: estimated from TLS record sizes and timing)",
         attrgetter("peers"),
-        column("server", _endpoint("address")),
+        column("server", formatters.encrypted_server("address")),
         *_columns(estimated(count), sent="#records"),
         *_columns(estimated(size), sent_bytes="#bytes"),
         *_columns(estimated(count), connections="#opened", short_connections="#short-lived"),
@@ -613,9 +406,9 @@ SEALED: dict[str, Section] = {
     "sealed_leaders": _section(
         "Encrypted traffic: leaders (estimated)",
         attrgetter("leaders"),
-        column("leader", _endpoint("leader")),
+        column("leader", formatters.encrypted_server("leader")),
         *_columns(time, first="from", last="to"),
-        column("#duration", _lasted),
+        column("#duration", formatters.estimated_duration),
         *_columns(estimated(count), rounds="#responses"),
         *_columns(frame, first="#frame"),
     ),
@@ -634,9 +427,9 @@ SEALED: dict[str, Section] = {
     "sealed_silences": _section(
         "Encrypted traffic: silent periods (estimated)",
         attrgetter("silences"),
-        column("server", _endpoint("server")),
+        column("server", formatters.encrypted_server("server")),
         *_columns(time, first="from", last="to"),
-        column("#duration", _lasted),
+        column("#duration", formatters.estimated_duration),
         *_columns(frame, first="#frame"),
     ),
 }

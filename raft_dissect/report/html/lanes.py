@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from raft_dissect.diagnosis.kinds import lasts
 from raft_dissect.events.kinds import Restart
+from raft_dissect.report.formatters import link_fault
 from raft_dissect.report.html.presence import merge_intervals
-from raft_dissect.report.sections import link_fault
 from raft_dissect.report.words import ABSENCES, ELECTION_CAUSES, REASONS
 from raft_dissect.util.units import NEVER_NS, duration
 

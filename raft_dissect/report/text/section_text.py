@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from raft_dissect.report.sections import refusals
+from raft_dissect.report.formatters import refusals
 from raft_dissect.report.text.terminal import room, wrapped
 from raft_dissect.report.words import LEADER_UNKNOWN
 from raft_dissect.util.units import counted, duration
