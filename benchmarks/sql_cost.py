@@ -19,14 +19,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from captures import _write
-from traffic import FOLLOWERS, LEADER, PORT, Cluster, _packet, host_of
+from traffic import FOLLOWERS, LEADER, PORT, PUSH_ACK, SYN, SYN_ACK, Cluster, host_of, tcp_packet
 
 from raft_dissect.wire.client_codec import Value, encode_request, encode_response
 
 if TYPE_CHECKING:
     from traffic import Packets
 
-_SYN, _SYN_ACK, _PUSH_ACK = 2, 18, 24
 _HEAD = 8
 _VALGRIND = (
     "valgrind",
@@ -58,17 +57,17 @@ class _Client:
         self._sent = self._received = 1
 
     def opening(self) -> Packets:
-        yield _packet(*self._out, 0, 0, _SYN, b""), 0
-        yield _packet(*self._back, 0, 1, _SYN_ACK, b""), 0
+        yield tcp_packet(*self._out, 0, 0, SYN, b""), 0
+        yield tcp_packet(*self._back, 0, 1, SYN_ACK, b""), 0
         yield from self.request(struct.pack("<Q", 1))
 
     def request(self, message: bytes) -> Packets:
         for data in filter(None, (message[:_HEAD], message[_HEAD:])):
-            yield _packet(*self._out, self._sent, self._received, _PUSH_ACK, data), 0
+            yield tcp_packet(*self._out, self._sent, self._received, PUSH_ACK, data), 0
             self._sent += len(data)
 
     def response(self, message: bytes) -> Packets:
-        yield _packet(*self._back, self._received, self._sent, _PUSH_ACK, message), 0
+        yield tcp_packet(*self._back, self._received, self._sent, PUSH_ACK, message), 0
         self._received += len(message)
 
 
