@@ -56,7 +56,9 @@ def stalling_followers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
     if leader is None:
         return
     since_ns = max(leader.first.time_ns, evidence.since_ns, end_ns - _RECENT_NS)
-    for name in _followers(leader, evidence):
+    # A follower does not respond while a long message is arriving.
+    receiving = {backlog.follower for backlog in facts.backlogs if backlog.evidence in ("snapshots", "saturated")}
+    for name in [name for name in _followers(leader, evidence) if name not in receiving]:
         stalls = list(_stalls(name, leader.leader, since_ns, evidence))
         # A server that is cut off is silent between its vote requests; those pauses are not stalls.
         is_missing = any(absence.server == name and absence.ended is None for absence in facts.absences)
