@@ -41,7 +41,7 @@ def one_sided(facts: ClusterFacts) -> Iterator[Finding]:
     """Report followers whose responses are missing from the capture, although there is no sign of an outage."""
     for pair in facts.replication:
         if (
-            pair.answered
+            pair.responded
             or pair.requests < _MIN_REQUESTS
             or any(absence.server == pair.follower for absence in facts.absences)
         ):

@@ -49,6 +49,36 @@ def test_a_catch_up_that_makes_progress_has_an_estimate_and_blames_no_disk(tmp_p
     assert "disk" not in finding.text + finding.advice
 
 
+def pipelined(responses):
+    """For 30 s leader 1 sends both followers ten entries a second. Server 3 responds only at the given steps."""
+    script = Script()
+    for step in range(300):
+        index = 500 + step
+        script.at(100 * step).append(1, 2, 2, (2, index), ENTRY).result(2, 1, 2, index + 1)
+        script.append(1, 3, 2, (2, index), ENTRY)
+        if step in responses:
+            script.result(3, 1, 2, responses[step])
+    return script.packets()
+
+
+def test_a_follower_that_answers_only_requests_from_before_the_capture_is_behind(tmp_path):
+    file = written(tmp_path / "c.pcap", pipelined({step: 400 + step // 10 for step in range(0, 300, 10)}))
+    assert [finding.kind for finding in analyze(file).findings] == ["lagging_follower"]
+    assert (health(file).state, health(file).clusters[0].members.may_fail) == ("degraded", 0)
+
+
+def test_a_follower_that_receives_one_large_request_after_another_is_behind(tmp_path):
+    """Server 3 gets 40 entries in one request every 15 s, and last responded 10 s before the end."""
+    script = Script()
+    for step in range(400):
+        script.at(100 * step).append(1, 2, 2, (2, 500 + step), PAGE).result(2, 1, 2, 501 + step)
+        if step % 150 == 0:
+            stored = 100 + 40 * (step // 150)
+            script.result(3, 1, 2, stored).append(1, 3, 2, (2, stored), *[PAGE] * 40)
+    (backlog,) = analyze(written(tmp_path / "c.pcap", script.packets())).clusters[0].backlogs
+    assert (backlog.follower, backlog.entries) == (3, 900 - 180)
+
+
 def test_a_follower_that_is_one_entry_behind_is_up_to_date(tmp_path):
     assert health(written(tmp_path / "c.pcap", replicating(lambda step: 500 + step))).state == "healthy"
 

@@ -152,6 +152,11 @@ class ReplicationFact(NamedTuple):
     behind_since_ns: int | None = None
     """When the oldest unacknowledged entry was first sent, but no earlier than the first captured request."""
 
+    @property
+    def responded(self) -> bool:
+        """Whether any response was captured. A follower that is far behind answers only uncaptured requests."""
+        return bool(self.answered or self.lag)
+
 
 class Backlog(NamedTuple):
     """A follower that is still behind its leader at the end, and so does not count towards fault tolerance.

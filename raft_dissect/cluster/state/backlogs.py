@@ -24,6 +24,8 @@ _LARGE_BYTES = 1 << 20
 """Minimum size of a backlog in bytes. Smaller ones build up during ordinary TCP stalls."""
 _LONG_BEHIND_NS = 5 * SECOND_NS
 """No working disk takes this long to persist an entry."""
+_TRANSFER_NS = 30 * SECOND_NS
+"""On a slow link, a follower with a large backlog may need this long to receive one request and to respond."""
 _TREND_NS = 30 * SECOND_NS
 _MIN_TREND_NS = 2 * SECOND_NS
 _NOISE = 0.05
@@ -63,10 +65,12 @@ def _acknowledged(facts: ClusterFacts) -> Iterator[Backlog]:
     if leader is None or facts.end is None:
         return
     for pair in facts.replication:
-        if pair.behind is None or pair.behind_since_ns is None or pair.leader != leader.leader or not pair.answered:
+        if pair.behind is None or pair.behind_since_ns is None or pair.leader != leader.leader or not pair.responded:
             continue
         seen = facts.last_seen(pair.follower)
-        responds = seen is not None and facts.end.time_ns - seen.time_ns <= thresholds.CAMPAIGN_NS
+        is_large = pair.behind.entries >= _RETURNED_BEHIND or (pair.behind.bytes or 0) >= _LARGE_BYTES
+        patience_ns = _TRANSFER_NS if is_large else thresholds.CAMPAIGN_NS
+        responds = seen is not None and facts.end.time_ns - seen.time_ns <= patience_ns
         is_long = pair.last.time_ns - pair.behind_since_ns >= _LONG_BEHIND_NS
         if pair.behind.entries >= _FAR_BEHIND or (responds and is_long and leader.ended_by == "capture_end"):
             lags = _since_up_to_date(facts, pair)
