@@ -109,7 +109,7 @@ class _Bench:
             done = subprocess.run(command, capture_output=True, text=True, check=True, env=environment(form))
             rows += [_hours(form, json.loads(line)) for line in done.stdout.splitlines()]
         return table(
-            ("form", "hours of capture time", "packets", "events", "memory MB", "blocks", "CPU us per beat"), rows
+            ("form", "hours of capture time", "packets", "events", "memory MB", "blocks", "CPU us per tick"), rows
         )
 
     def _search(self, form: Ours, kind: Kind, seconds: float) -> Iterator[Run]:
@@ -158,7 +158,7 @@ def _between(runs: Sequence[Run]) -> tuple[str, str]:
 
 def _runs(rows: Iterable[Row]) -> str:
     head = (
-        "form", "messages", "messages/s", "packets/s", "MB/s", "sent", "reported", "dropped packets", "told after s",
+        "form", "messages", "messages/s", "packets/s", "MB/s", "sent", "reported", "dropped packets", "delay s",
         "behind at the end s", "of a core", "memory MB: first to last quarter", "peak MB", "load average",
     )  # fmt: skip
     return table(head, (_row(*row) for row in rows))
@@ -175,7 +175,7 @@ def _row(form: Ours, name: str, run: Run) -> tuple[str, ...]:
         f"{run.sent:,}",
         f"{run.reported:,}",
         f"{run.dropped:,}",
-        f"{max(run.told):.2f}" if run.told else "-",
+        f"{max(run.delays):.2f}" if run.delays else "-",
         f"{run.drained:.1f}",
         f"{run.share:.1%}".replace("%", " %"),
         f"{first:.1f} to {last:.1f}",

@@ -85,7 +85,7 @@ class Run(NamedTuple):
     received: int
     """Packets that the kernel put into the ring."""
     dropped: int
-    told: tuple[float, ...]
+    delays: tuple[float, ...]
     """Seconds from the packets of each probe connection to its event."""
     late: int
     """Lines that say that the analysis is behind."""
@@ -102,10 +102,10 @@ class Run(NamedTuple):
         return self.samples[-1].cpu / self.samples[-1].seconds
 
     def own(self, quarter: int) -> int:
-        """The mean of `Sample.own` during one quarter of the time, 0 to 3."""
+        """The mean of `Sample.own` during one quarter of the time, 0 to 3; the first value if it has no sample."""
         end = self.samples[-1].seconds
-        found = [one.own for one in self.samples if quarter <= 4 * one.seconds / end <= quarter + 1]
-        return sum(found) // len(found)
+        found = [sample.own for sample in self.samples if quarter <= 4 * sample.seconds / end <= quarter + 1]
+        return sum(found) // len(found) if found else self.samples[0].own
 
     @property
     def peak(self) -> int:
@@ -320,7 +320,7 @@ def _run(
     before: float,
 ) -> Run:
     (source,) = summary["sources"]
-    told = [came - record["time_ns"] / 1e9 for came, record in live.records if record["event"] == "connection_opened"]
+    delays = [came - record["time_ns"] / 1e9 for came, record in live.records if record["event"] == "connection_opened"]
     return Run(
         rate,
         sent,
@@ -330,7 +330,7 @@ def _run(
         summary["packets"],
         source["received"],
         source["dropped"],
-        tuple(told),
+        tuple(delays),
         sum(record["event"] == "late" for _, record in live.records),
         drained,
         summary["gaps"],

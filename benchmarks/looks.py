@@ -27,20 +27,20 @@ def look_seconds(elections: int) -> float:
     """CPU seconds of one of the last polls."""
     dissection, clusters = Dissection(storm(elections).packets()), Clusters(Analysis)
     watch = Watch(clusters)
-    looks = []
+    polls = []
     for batch, tick_ns in dissection.beats(TICK_NS):
         clusters.feed_batch(batch)
         watch.note(batch)
         if tick_ns is not None:
             begun = time.process_time()
             watch.poll(tick_ns, dissection.arriving())
-            looks.append(time.process_time() - begun)
-    return sum(looks[-_LAST:]) / _LAST
+            polls.append(time.process_time() - begun)
+    return sum(polls[-_LAST:]) / _LAST
 
 
 def main() -> None:
     """Measure and print."""
-    print("| elections remembered | CPU us per look |\n| --- | --- |")
+    print("| elections remembered | CPU us per poll |\n| --- | --- |")
     for elections in map(int, sys.argv[1:]):
         print(f"| {elections:,} | {look_seconds(elections) * 1e6:,.0f} |", flush=True)
 
