@@ -16,7 +16,7 @@ _INLINED = ("raft_dissect.util.octets",)
 
 
 def module_names() -> list[str]:
-    """The modules that are meant to be compiled: those with a .pxd beside them, which gives their C types."""
+    """Return the modules to compile: those with a .pxd file beside them, which declares their C types."""
     paths = (path.relative_to(_PACKAGE.parent) for path in _PACKAGE.rglob("*.pxd") if path.with_suffix(".py").exists())
     names = {".".join(path.with_suffix("").parts) for path in paths}
     return sorted(names.difference(_INLINED))

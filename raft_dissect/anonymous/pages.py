@@ -165,7 +165,7 @@ def _file_header(page: bytes) -> bytes:
 
 
 def _schema_record(texts: list[bytes], root: int) -> bytes:
-    """A record of three texts, a 4-byte integer, and NULL in place of the SQL."""
+    """Build a schema record with three text values, a 4-byte integer, and NULL in place of the SQL."""
     types = b"".join(_varint(13 + 2 * len(text)) for text in texts) + bytes([4, 0])
     return _varint(len(types) + 1) + types + b"".join(texts) + root.to_bytes(4, "big")
 

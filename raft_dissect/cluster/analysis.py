@@ -79,7 +79,7 @@ class Analysis:
 
     def __init__(self) -> None:
         self.servers = Servers()
-        self.asked = 0
+        self.change_count = 0
         """Number of events that may have changed the facts. Steady-state messages are not counted."""
         self.terms = Terms()
         self.logs = Logs()
@@ -112,7 +112,7 @@ class Analysis:
             if row < end:
                 self._steady.end()
                 first, row = row, lasting(batch, row + 1, end)
-                self.asked += row - first
+                self.change_count += row - first
                 self._messages(list(map(batch.shared, range(first, row))))
 
     def consume_steady(self, batch: MessageBatch, row: int, end: int) -> int:
@@ -124,7 +124,7 @@ class Analysis:
         if isinstance(event, HostNotice):
             self.reach.notice(event)
         elif isinstance(event, ProcessEvent):
-            self.asked += 1
+            self.change_count += 1
             self.reach.process(event)
         elif isinstance(event, Diagnostic) and event.message is None:
             self._data_lost(event)
@@ -132,7 +132,7 @@ class Analysis:
             self._stream_event(event)
 
     def _stream_event(self, event: Event) -> None:
-        self.asked += 1
+        self.change_count += 1
         self._steady.end()
         if isinstance(event, Message):
             self._messages([event])

@@ -75,7 +75,7 @@ class _ClusterState:
     def __init__(self, analysis: Analysis, since_ns: int) -> None:
         self.throttle = Throttle(analysis.leaders)
         self.since_ns = since_ns
-        self.asked = 0
+        self.change_count = 0
         self.changed_ns = 0
         self.polled_ns = 0
         self.absences = AbsenceEvents()
@@ -160,7 +160,7 @@ class Watch:
             state = self._clusters.get(analysis)
             if state is None:
                 return 0
-            if state.asked != analysis.asked:
+            if state.change_count != analysis.change_count:
                 due_ns = min(due_ns, state.throttle.until_ns())
             elif not self._pace.was_steady:
                 due_ns = min(due_ns, max(self._next_poll_ns(state), state.throttle.until_ns()))
@@ -188,8 +188,8 @@ class Watch:
                 continue
             if now_ns < state.throttle.until_ns() and not is_last:
                 continue
-            if analysis.asked != state.asked:
-                state.asked, state.changed_ns = analysis.asked, now_ns
+            if analysis.change_count != state.change_count:
+                state.change_count, state.changed_ns = analysis.change_count, now_ns
             elif not has_waiting and (is_steady or now_ns < self._next_poll_ns(state)):
                 continue
             events = sorted(self._poll(analysis, state, now_ns, number), key=attrgetter("place"))

@@ -35,7 +35,7 @@ class ClusterPoller:
         self._ports = ports
         self._polled_ns = 0
         self._cache: dict[Analysis, tuple[object, Condition | None]] = {}
-        """Each cached condition, with its leader and servers. If these change, it is re-evaluated immediately."""
+        """The cached conditions. Each is stored with the cluster's leader and servers, and expires if those change."""
 
     def poll(self, now_ns: int, *, is_last: bool) -> tuple[tuple[ClusterState, ...], dict[int, Condition]]:
         """Return the clusters, and their conditions by cluster number. Each leader is taken from the condition."""

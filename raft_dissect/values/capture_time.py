@@ -109,7 +109,7 @@ class RunningTime:
 
 
 class Ticks:
-    """Tracks the next tick ("beat"). Ticks fall on multiples of `every_ns` in capture time."""
+    """Tracks the next tick of `Dissection.beats`. Ticks fall on multiples of `every_ns` in capture time."""
 
     def __init__(self, every_ns: int) -> None:
         self._every = every_ns

@@ -122,7 +122,7 @@ class Snapshots:
 
 
 def answers(step: Step, transfer: SentSnapshot) -> Answer | None:
-    """Return a snapshot's outcome according to a response; None if it may belong to another request.
+    """Return the outcome of a snapshot according to a response; None if the response may answer another request.
 
     A follower silently drops duplicates while it installs a snapshot, so one response covers all copies.
     """

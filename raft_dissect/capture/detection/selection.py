@@ -33,9 +33,9 @@ class SelectionError(Exception):
 
 
 def select_server(scan: Scan, pid: int | None, ports: Collection[int] | None) -> LocalServer:
-    """Return the process `pid`, or else the only clustered server; with `ports`, it must listen on one of them.
+    """Return the process `pid`, or else the only clustered server. With `ports`, the server must listen on one.
 
-    Raises SelectionError if there is no unique server, UnavailableError if inspecting it is not permitted, and
+    Raises SelectionError if there is no unique server, UnavailableError if inspecting the server is not permitted, and
     CaptureError for an invalid `pid`.
     """
     if pid is not None:

@@ -51,7 +51,7 @@ class LocalServer(NamedTuple):
 
     @property
     def ports(self) -> list[int]:
-        """The ports on which it listens. If any of them appear in the member list, only those are returned."""
+        """The server's listening ports, limited to those in the member list if that list has any of them."""
         listening = {ends.local[1] for ends in self.sockets if ends.is_listening}
         return sorted(listening & {port for _, port in self.member_addresses} or listening)
 

@@ -226,7 +226,7 @@ class Ring:
 
 
 def _packet_socket(name: str, kind: int, all_devices: bool) -> socket.socket:
-    """Open a packet socket. Unless it is for all devices, it has protocol 0 and receives nothing until it is bound."""
+    """Open a packet socket. A socket for one device has protocol 0, so that it receives nothing before `bind`."""
     protocol = socket.htons(_ALL_PROTOCOLS) if all_devices else 0
     try:
         return socket.socket(socket.AF_PACKET, kind | socket.SOCK_CLOEXEC, protocol)

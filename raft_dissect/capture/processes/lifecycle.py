@@ -149,7 +149,7 @@ class Lifecycle:
             self._event(process, "connect_failed", time_ns, peer, error)
 
     def _announce(self, process: _Process, time_ns: int) -> None:
-        """Emit a server's first event once it has an address, and `attached` when it first gains a routable one."""
+        """Emit a server's first event once it has an address. Emit `attached` again for its first routable address."""
         hosts = process.hosts
         if hosts and process.opening is not None:
             self._open(process, time_ns)

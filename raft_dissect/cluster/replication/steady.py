@@ -97,6 +97,6 @@ class SteadyState:
                 if leader_term is None or leader_term.term != term
                 else Appends(trackers, start, leader_term, receiver)
             )
-        if not sender.wrote(shape_of(message.preamble, False)):
+        if not sender.has_sent_shape(shape_of(message.preamble, False)):
             return None
         return Results(trackers, start, sender, receiver)

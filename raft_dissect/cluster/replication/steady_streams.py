@@ -135,9 +135,9 @@ class Appends(SteadyStream):
         self.leader_term = leader_term
         self.follower = follower
         self.elections = trackers.elections
-        self.fresh = leader.wrote(shape_of(start.preamble, False))
+        self.fresh = leader.has_sent_shape(shape_of(start.preamble, False))
         """Whether the leader has already sent AppendEntries with zeros in the unused bytes."""
-        self.stale = leader.wrote(shape_of(start.preamble, True))
+        self.stale = leader.has_sent_shape(shape_of(start.preamble, True))
         """Whether the leader has already sent AppendEntries with non-zero values in the unused bytes.
 
         The first such message would narrow down the leader's release.

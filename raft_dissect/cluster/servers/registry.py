@@ -113,7 +113,7 @@ class Server:
         if shape not in self._shapes and not message.partial:
             self._learn_layouts({shape}, wire.writers(preamble, header))
 
-    def wrote(self, shape: Shape) -> bool:
+    def has_sent_shape(self, shape: Shape) -> bool:
         """Whether the server has already sent this message shape. A repeat cannot narrow down its release further."""
         return shape in self._shapes
 

@@ -218,8 +218,8 @@ def unknowns(cluster: ClusterPicture | None) -> str:
     parts = []
     hosts = [row.name for row in cluster.servers if not row.id_known]
     if hosts:
-        label_of_ids = "all ids" if len(hosts) == len(cluster.servers) else f"id of {', '.join(hosts)}"
-        parts.append(f"{label_of_ids} (no handshake seen)")
+        subject = "all ids" if len(hosts) == len(cluster.servers) else f"id of {', '.join(hosts)}"
+        parts.append(f"{subject} (no handshake seen)")
     if all(row.role is None for row in cluster.servers):
         parts.append("roles (no configuration seen)")
     silent = [
