@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import random
 from functools import lru_cache
 from typing import TYPE_CHECKING
@@ -11,6 +12,7 @@ import pytest
 from raft_dissect import analyze
 from raft_dissect.dissection import Dissection
 from raft_dissect.results.builder import ReportBuilder
+from raft_dissect.tls.estimates.roles import Candidate
 from raft_dissect.values import Packet
 from tests.support import captures
 from tests.support.build.packets import FIN, PSH, SECOND, START, Address, Connection
@@ -189,3 +191,16 @@ def test_the_connections_of_a_restarted_server_are_listed_with_their_ends() -> N
     first = next(connection for connection in found.connections if connection.client == "10.77.77.1")
     assert (first.ended.time_ns - report.capture.first_ns) / 1e9 == pytest.approx(2.14, abs=0.01)
     assert ("10.77.77.1", first.ended.time_ns) in [(host, last_ns) for host, _, last_ns in found.ran]
+
+
+def test_closed_connections_that_were_not_raft_are_forgotten() -> None:
+    """Otherwise a recorder grows with each of go-dqlite's role checks."""
+
+    def candidates() -> int:
+        return sum(type(found) is Candidate for found in gc.get_objects())
+
+    dissection = Dissection(browsing(5, keep_alive=False), watch_sealed=True)
+    list(dissection)
+    before = candidates()
+    dissection.forget(START + 60 * SECOND)
+    assert before - candidates() == 5 * 6

@@ -133,6 +133,9 @@ class EncryptedTraffic:
         """Drop the history that ended before a time, in nanoseconds since the epoch."""
         for link in self.links.values():
             link.forget(before_ns)
+        for connection in list(self._candidates):
+            if connection.end is not None and connection.end.place.time_ns < before_ns:
+                del self._candidates[connection]
 
 
 def _has_answered_leader(links: list[EncryptedLink]) -> bool:
