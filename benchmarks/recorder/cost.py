@@ -15,7 +15,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
-from benchmarks.recorder.running import PROGRAM, detecting, encrypted_cluster, occupied, prioritize, recorder
+from benchmarks.recorder.running import PROGRAM, detecting, encrypted_cluster, occupied, recorder
 from raft_dissect.recorder.directory import Directory
 from raft_dissect.recorder.ring import read_segments
 
@@ -44,7 +44,6 @@ def main() -> int:
             Path(scratch, "log"),
         )
         with recorder(detecting(leader.pid, folder, *options.options), log) as process:
-            prioritize(process.pid)  # dropped packets would cost nothing
             time.sleep(5)
             idle, _ = _phase("idle", options.idle, lambda: time.sleep(60), process.pid, folder)
             load = f"pace {options.rate} 60"

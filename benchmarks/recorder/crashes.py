@@ -55,6 +55,7 @@ def main() -> int:
 
 def _run_and_kill(command: list[str], chance: random.Random) -> None:
     with subprocess.Popen(command, cwd=ROOT, stderr=subprocess.PIPE, start_new_session=True) as process:
+        running.prioritize(process.pid)  # or it could still be starting when SIGTERM comes
         if chance.random() < 1 / 3:
             time.sleep(chance.uniform(6, 8))
             process.terminate()

@@ -102,18 +102,21 @@ def _drill(parent: Path, fault: str, seed: int) -> bool:
         except (OSError, ServerError, subprocess.SubprocessError, clock.CancelledError) as error:
             print(f"{plan.name}: the drill failed: {error}", flush=True)
         else:
-            return _judge(folder)
+            return _judge(folder, is_planned=fault == "rolling")
     return False
 
 
-def _judge(folder: Path) -> bool:
-    """Findings are the same if their kind and their servers are; durations differ with the end of each capture."""
+def _judge(folder: Path, *, is_planned: bool) -> bool:
+    """Findings are the same if their kind and their servers are; durations differ with the end of each capture.
+
+    A planned restart needs no bundle if the whole capture has only notes.
+    """
     firsts = [manifest["first_finding"] for manifest in whole_bundles(folder / "recorder")]
     # A restart is a warning while the server is down, and only a note afterwards.
     findings = [finding for finding in analyze(folder / _WHOLE).findings if firsts or finding.severity != "note"]
     expected = [(finding.kind, [str(server) for server in finding.servers]) for finding in findings[:1]]
     found = [first and (first["kind"], first["servers"]) for first in firsts]
-    verdict = "FAILED" if found != expected else "ok" if found else "NO FINDING"
+    verdict = "FAILED" if found != expected else "ok" if found or is_planned else "NO FINDING"
     print(f"{folder.name}: {verdict}: capture {json.dumps(expected)}, bundles {json.dumps(found)}", flush=True)
     return verdict == "ok"
 

@@ -30,15 +30,17 @@ def main() -> int:
         folder, follower = disk / "recorder", leader % 3 + 1
         command = running.detecting(cluster.servers[leader].pid, folder, "--content")
         process = stack.enter_context(running.recorder(command, log))
+        stack.callback(lambda: print(log.read_text(), end=""))
 
         def logged(text: str) -> None:
             wait_for(text, lambda: text in log.read_text(), 120)
 
         with running.writing(cluster, 100_000, 0.1):
             free = min(_free_after_a_moment(disk) for _ in range(400))
+            wait_for("the ring to turn", lambda: not any(folder.glob("ring/0000000001-*")), 300)
+            free = min(free, *(_free_after_a_moment(disk) for _ in range(50)))
         print(f"alone: at least {free:,} of {shutil.disk_usage(disk).total:,} bytes stayed free")
         assert free >= shutil.disk_usage(disk).total // 20
-        assert not any(folder.glob("ring/0000000001-*")), "the ring has not turned"
         cluster.kill(follower)
         logged("raft-dissect: incident 2")
         _fill(disk / "filler")
@@ -56,7 +58,6 @@ def main() -> int:
         print(
             f"freed: {len(running.whole_bundles(folder))} bundles, dump has {running.dumped_packets(folder):,} packets"
         )
-        print(log.read_text(), end="")
     return 0
 
 

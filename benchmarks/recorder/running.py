@@ -62,6 +62,7 @@ def recorder(command: Sequence[str], log: Path) -> Iterator[subprocess.Popen[byt
         subprocess.Popen(command, stdout=output, stderr=output, cwd=ROOT, start_new_session=True) as process,
     ):
         try:
+            prioritize(process.pid)  # on a busy host it would drop packets, and leave its bundles pending
             wait_for("the recorder", lambda: process.poll() is not None or " into " in log.read_text(), _START_SECONDS)
             if process.poll() is not None:
                 raise OSError(f"the recorder did not start: {log.read_text()}")
