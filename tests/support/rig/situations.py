@@ -430,7 +430,7 @@ def _unplug(situation: Situation, cluster: Cluster, id_: int) -> None:
     cluster.network.unplug(id_)
 
 
-SITUATIONS: dict[str, Callable[[Situation], None]] = {
+RECORDERS: dict[str, Callable[[Situation], None]] = {
     function.__name__.replace("_", "-"): function
     for function in (
         firewall_one_way,
@@ -462,13 +462,13 @@ SITUATIONS: dict[str, Callable[[Situation], None]] = {
 
 def main(names: list[str]) -> int:
     """Record these situations."""
-    unknown = [name for name in names if name not in SITUATIONS]
+    unknown = [name for name in names if name not in RECORDERS]
     if unknown or not names:
-        print(f"Known: {' '.join(SITUATIONS)}", file=sys.stderr)
+        print(f"Known: {' '.join(RECORDERS)}", file=sys.stderr)
         return 2
     SITUATIONS.mkdir(exist_ok=True)
     for name in names:
-        SITUATIONS[name](Situation(name))
+        RECORDERS[name](Situation(name))
     return 0
 
 
