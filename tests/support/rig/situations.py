@@ -13,6 +13,7 @@ import time
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any
 
+from tests.support.paths import SITUATIONS
 from tests.support.rig.network import BRIDGE, EDGE
 from tests.support.rig.raft import Cluster
 from tests.support.rig.relay import Relay
