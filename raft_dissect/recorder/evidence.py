@@ -94,6 +94,11 @@ class Evidence:
         self._bundles.in_use.discard(self.name)
 
 
+def room_needed(run: Sequence[Segment]) -> int:
+    """Return the bytes that the smallest bundle needs: the latest segment, and as much again for the incident."""
+    return _SMALL_FILES + 2 * run[-1].occupied
+
+
 def _lead_in(run: Sequence[Segment], since_ns: int, room: int) -> Sequence[Segment]:
     """Return the latest segments. The last one is always included, because the next chunk continues it."""
     first, size = len(run) - 1, run[-1].extent.size

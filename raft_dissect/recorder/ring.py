@@ -90,6 +90,12 @@ class Ring:
             self.close()
             raise
 
+    def make_room(self, size: int) -> None:
+        """Delete the oldest segments, except the newest one, until `size` bytes can be written. Raises OSError."""
+        while len(self._segments) > 1 and self._directory.space().usable < size:
+            self._segments[0].path.unlink(missing_ok=True)
+            self._segments.popleft()
+
     def close(self) -> None:
         """End the run."""
         self._end_segment()

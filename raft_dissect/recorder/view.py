@@ -10,7 +10,7 @@ from raft_dissect.live.metrics.known import RecorderState
 from raft_dissect.live.view import View
 from raft_dissect.recorder.bundles import Bundles
 from raft_dissect.recorder.directory import Budget
-from raft_dissect.recorder.evidence import LEAD_IN_NS, Evidence
+from raft_dissect.recorder.evidence import LEAD_IN_NS, Evidence, room_needed
 from raft_dissect.recorder.finisher import Finisher
 from raft_dissect.recorder.hook import Hook
 from raft_dissect.recorder.incidents import Folding, Incident, Signature
@@ -166,8 +166,9 @@ class Recorder(View):
             names=dict(settings.names),
         )
         try:
+            self._ring.make_room(room_needed(run))  # on a small disk, the ring has taken all the space
             evidence = Evidence(self._bundles, manifest, since_ns, self._budget.capture)
-            evidence.begin(run, since_ns - LEAD_IN_NS, members_file(self._members))
+            evidence.begin(self._ring.current_run(), since_ns - LEAD_IN_NS, members_file(self._members))
         except OSError as error:
             self._log(f"incident without a bundle ({error.strerror}): {trigger['text']}")
             return None

@@ -125,6 +125,15 @@ def test_a_ring_that_outgrows_its_disk_keeps_turning(tmp_path: Path, monkeypatch
     assert dumped(tmp_path)[0][-1] == 4.95
 
 
+def test_a_ring_that_fills_a_small_disk_makes_room_for_a_bundle(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The ring has two segments of 1 MB, and the disk has no room for a copy of the second."""
+    monkeypatch.setattr(Directory, "space", lambda _: Space((3 << 20) - occupied(tmp_path), reserve=1 << 18))
+    packets = sorted([*noise(1), *noise(1, start=12), *outages(20, (2, 13, 20))], key=lambda packet: packet.time_ns)
+    assert record(packets, tmp_path, content=True, keep_ns=160 * SECOND)[0].startswith("incident 2023")
+
+
 def test_a_second_recorder_is_refused(tmp_path: Path) -> None:
     with Directory(tmp_path).locked(), pytest.raises(UnavailableError, match="another recorder"):
         record([], tmp_path)
