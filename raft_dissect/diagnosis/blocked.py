@@ -144,10 +144,10 @@ def _filtered(faults: Sequence[LinkFault], link: str, span: str) -> tuple[str, s
 
 
 def _mtu(faults: Sequence[LinkFault], link: str, span: str) -> tuple[str, str, str]:
+    segments = f"segments of {size(faults[0].size)}" if faults[0].size else "some segments"
     return (
         "large_packets_lost",
-        f"Large packets {link} were lost {span}: segments of {size(faults[0].size or 0)} were never acknowledged, "
-        "while smaller ones arrived.",
+        f"Large packets {link} were lost {span}: {segments} were never acknowledged, while smaller ones arrived.",
         "Check the MTU of the path (VPN, VXLAN, bridge, jumbo frames). `ping -M do -s 1472 HOST` on "
         f"{server(faults[0].sender)} shows whether full-sized packets pass.",
     )

@@ -410,7 +410,7 @@ def test_a_follower_whose_requests_are_only_system_calls_is_not_hung() -> None:
 def test_a_connection_with_selective_acks_has_not_lost_its_state() -> None:
     """Large packets to a follower are dropped, and the leader's retransmissions were stored at half their size."""
     (cluster,) = analyze(TEST_DATA / "reported" / "mtu-follower.inside.pcapng.xz").all_clusters
-    assert [fault.kind for fault in cluster.link_faults] == ["blocked"]
+    assert [fault.kind for fault in cluster.link_faults] == ["mtu"]
 
 
 def test_a_cluster_does_not_have_two_servers_while_a_third_is_still_being_called() -> None:
@@ -418,3 +418,9 @@ def test_a_cluster_does_not_have_two_servers_while_a_third_is_still_being_called
     shown = run("events", str(TEST_DATA / "reported" / "duplicate-address.inside.pcapng.xz")).out
     assert "No leader is visible from server 10.77.0.2" in shown
     assert "2 of the 2 servers" not in shown
+
+
+def test_a_connection_opened_after_a_firewall_rule_was_removed_proves_no_mtu_fault() -> None:
+    """10.77.0.4 drops all packets for 19 s. It accepts a connection before the next retransmission of a large write."""
+    (cluster,) = analyze(TEST_DATA / "reported" / "firewall-ends.wire.pcap.xz").all_clusters
+    assert [fault.kind for fault in cluster.link_faults] == ["blocked"]

@@ -186,15 +186,17 @@ def blocked_links(
         attempts = sum(failure.times for failure in outage.failures if failure.kind == "unanswered")
         if rejected is None and raft_flows and attempts < thresholds.MIN_REFUSALS:
             continue
+        kind = "rejected" if rejected else _kind(outage, evidence)
+        size = min(failure.size or 0 for failure in outage.failures)
         yield LinkFault(
             outage.sender,
             outage.receiver,
-            "rejected" if rejected else _kind(outage, evidence),
+            kind,
             outage.first,
             outage.last,
             outage.ended,
             sum(failure.times for failure in outage.failures if rejected is None or failure.kind == "rejected"),
-            size=min(failure.size or 0 for failure in outage.failures) or None,
+            size=None if kind == "mtu" and not _are_large(outage.failures) else size or None,
             by=rejected.by if rejected else None,
             raft_flows=raft_flows,
         )
@@ -218,11 +220,30 @@ def _kind(outage: Outage, evidence: Evidence) -> LinkFaultKind:
     if any(failure.kind == "unanswered" for failure in outage.failures):
         return "filtered"
     if not _are_large(outage.failures):
-        return "blocked"
+        return "mtu" if _is_overtaken(outage, evidence) else "blocked"
     receiver, sender = outage.receiver, outage.sender
     small = evidence.at_port(receiver, "accepted", sender) | evidence.at_port(receiver, "selective", sender)
-    passes = small.within(outage.first.time_ns, outage.last.time_ns if outage.ended else evidence.end.time_ns)
-    return "mtu" if passes else "blocked"
+    # A small packet after the last failure may only show that the link recovered while TCP waited to retransmit.
+    until_ns = max(_last_failure_ns(failure, evidence.end) for failure in outage.failures)
+    if outage.ended is None and sum(failure.times for failure in outage.failures) <= thresholds.MIN_REFUSALS:
+        until_ns = evidence.end.time_ns  # the outage predates the capture, and retransmissions have become rare
+    return "mtu" if small.within(outage.first.time_ns, until_ns) else "blocked"
+
+
+def _is_overtaken(outage: Outage, evidence: Evidence) -> bool:
+    """Whether a segment of unknown size keeps failing, although later segments and a new connection got through.
+
+    A capture that was joined with a process has the size of the plaintext, which is missing if it was never read.
+    """
+    if not evidence.lifecycle or any(
+        failure.kind != "unacknowledged" or not failure.size for failure in outage.failures
+    ):
+        return False
+    receiver, sender, first_ns = outage.receiver, outage.sender, outage.first.time_ns
+    failed_ns = max(_last_failure_ns(failure, evidence.end) for failure in outage.failures)
+    selective = evidence.at_port(receiver, "selective", sender).within(first_ns - thresholds.TOGETHER_NS, failed_ns)
+    greeted = evidence.at_port(receiver, "greeted", sender).within(first_ns + thresholds.TOGETHER_NS, failed_ns)
+    return selective is not None and greeted is not None
 
 
 def silent_links(facts: ClusterFacts, evidence: Evidence) -> Iterator[LinkFault]:

@@ -81,10 +81,12 @@ class _Server:
         return started is not None and (self._facts.estimated or not self._raft.within(started.time_ns, begun.time_ns))
 
     def _receives(self, begun: Place, ended: Place | None) -> bool:
-        """Whether the requests provably arrived. A request seen only in a system call may have been lost in transit."""
+        """Whether no network fault can explain the silence. A request seen only in a system call may have been lost."""
         evidence = self._evidence
         if evidence.at_port(self._name, "stalled").within(begun.time_ns, (ended or self._end).time_ns):
             return True
+        if self._served_without_responding(begun):
+            return False
         inbound = [link.connections for link in evidence.links(self._name) if link.receiver == self._name]
         until = max(ended or self._end, self._raft.first_from(begun.time_ns + thresholds.TOGETHER_NS) or self._end)
         ends = (end for group in inbound for end in group.ended(begun.time_ns, until.time_ns))
@@ -95,6 +97,16 @@ class _Server:
             for group in inbound
             for connection in group.open
         )
+
+    def _served_without_responding(self, until: Place) -> bool:
+        """Whether the server has served clients, but has left every request unanswered.
+
+        Its responses may then be waiting for a TCP retransmission, after an outage that preceded the capture.
+        """
+        first = self._evidence.raft_to(self._name).first_from(self._evidence.since_ns)
+        if first is None or self._raft.last_until(until.time_ns) is not None:
+            return False
+        return self._working.within(first.time_ns + thresholds.TOGETHER_NS, until.time_ns) is not None
 
     def may_respond(self, absence: Absence) -> bool:
         """Whether a seemingly silent server kept sending on another connection, which may carry its responses."""
