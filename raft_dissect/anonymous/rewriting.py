@@ -76,6 +76,9 @@ class Anonymizer:
         """Collect the addresses in a packet, and return the packet with its original addresses and a zeroed payload."""
         return rewrite(packet, self._seen, lambda _part, _packet: b"")
 
+    # Released name.
+    look = scan
+
 
 def _process_event(event: ProcessEvent, names: Names) -> ProcessEvent:
     """Build a new event from an explicit list of fields, so that fields added later are dropped."""

@@ -348,6 +348,9 @@ class Analysis:
             self._cached_rejections = known, _named(found)
         return self._cached_rejections[1]
 
+    # Released name.
+    go_on = consume_steady
+
 
 def _hooks(*trackers: Tracker) -> dict[int, list[Hook]]:
     return {type_: [hook for tracker in trackers for hook in tracker.hooks(type_)] for type_ in table.MESSAGE_NAMES}

@@ -298,3 +298,8 @@ class Watch:
             if not reported or any(ended.last.time_ns >= before for ended in reported.values())
         }
         self._gaps = {key: time for key, time in self._gaps.items() if time >= before}
+
+    # Released names.
+    look = poll
+    heard = note_messages
+    calm_until = steady_until

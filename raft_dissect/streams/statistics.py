@@ -49,3 +49,6 @@ class Statistics:
         self.first_ns = self.last_ns = None
         for counted in (self.skipped, self.streams, self.tls_ports, self.raft_ports):
             counted.clear()
+
+    # Released name.
+    begin_anew = reset

@@ -45,6 +45,23 @@ def test_every_released_name_imports(file: str) -> None:
     assert [f"{module}.{name}" for module, name in names if not hasattr(import_module(module), name)] == []
 
 
+@pytest.mark.parametrize(
+    ("exported", "methods"),
+    [
+        ("anonymous.Anonymizer", "look"),
+        ("cluster.Analysis", "go_on"),
+        ("events.Watch", "look heard calm_until"),
+        ("live.metrics.MetricsView", "beat"),
+        ("live.screen.ScreenView", "beat count_anew"),
+        ("streams.Statistics", "begin_anew"),
+    ],
+)
+def test_renamed_methods_keep_their_released_names(exported: str, methods: str) -> None:
+    module, name = exported.rsplit(".", 1)
+    released = getattr(import_module(f"raft_dissect.{module}"), name)
+    assert [method for method in methods.split() if not callable(getattr(released, method, None))] == []
+
+
 def test_original_wire_names_still_work() -> None:
     assert wire.Server(id=1, address="a:1", role=1).role_name == "voter"
     assert wire.Entry(term=2, type=2, size=8).type_name == "barrier"

@@ -119,3 +119,6 @@ class MetricsView(View):
     def _known(self) -> ScrapeState:
         """Return the state for a scrape. This runs in the server's threads."""
         return ScrapeState(self._tick, None if self._clock is None else self._clock(), self._rules_off)
+
+    # Released name.
+    beat = tick

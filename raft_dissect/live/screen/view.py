@@ -229,6 +229,10 @@ class ScreenView(View):
             self._streams = {number: stream for number, stream in self._streams.items() if number in shown}
             self._known = {number: ends for number, ends in self._known.items() if number in shown}
 
+    # Released names.
+    beat = tick
+    count_anew = reset_counts
+
 
 def _same(event: EventLine, other: EventLine) -> bool:
     """Whether two rejections differ only in their index and frame."""
