@@ -341,5 +341,8 @@ def _not_permitted(path: str, directory: Path) -> UnavailableError:
     return UnavailableError(
         path,
         f"user {user} may not {problem}",
-        (f"choose a directory that {user} may write to", f"or create one{where}: sudo install -d -o {user} DIRECTORY"),
+        (
+            f"choose a directory that this user can write to",
+            f"or create one{where}: sudo install -d -o {user} DIRECTORY",
+        ),
     )

@@ -324,7 +324,7 @@ with open_interfaces(["lo"]) as capture:
     assert run(script, public, str(path)) == [
         "UnavailableError",
         f"{path}: user nobody may not write to the directory {roots}",
-        ["choose a directory that nobody may write to", "or create one: sudo install -d -o nobody DIRECTORY"],
+        ["choose a directory that this user can write to", "or create one: sudo install -d -o nobody DIRECTORY"],
     ]
     assert list(roots.iterdir()) == []
 
@@ -346,7 +346,7 @@ with open_interfaces(["lo"]) as capture:
         "UnavailableError",
         f"{path}: user nobody may not enter the directory {home}",
         [
-            "choose a directory that nobody may write to",
+            "choose a directory that this user can write to",
             f"or create one outside of {home}: sudo install -d -o nobody DIRECTORY",
         ],
     ]
