@@ -342,7 +342,7 @@ def _not_permitted(path: str, directory: Path) -> UnavailableError:
         path,
         f"user {user} may not {problem}",
         (
-            f"choose a directory that this user can write to",
+            "choose a directory that this user can write to",
             f"or create one{where}: sudo install -d -o {user} DIRECTORY",
         ),
     )
