@@ -141,9 +141,21 @@ def _cut_off(facts: ClusterFacts, evidence: Evidence) -> Iterator[Absence]:
             name: ServerName | None = hub
         else:
             name = _without_leader(fault, hub, facts, evidence)
-        if name is not None and not (is_ambiguous and name == hub):
+        if name is not None and not (is_ambiguous and name == hub) and not _is_reached(name, fault, facts, evidence):
             ended = fault.ended or _follows_another(name, fault, facts, evidence)
             yield Absence(name, "cut_off", fault.place, fault.place, ended)
+
+
+def _is_reached(name: ServerName, fault: LinkFault, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether a newer leader's heartbeats reach a silent server, so that no blocked link explains its silence."""
+    leader = _leader_until(facts, fault.ended or evidence.end)
+    if leader is None or leader.first < fault.place or leader.leader in (fault.sender, fault.receiver):
+        return False
+    is_lost = any({failure.sender, failure.receiver} == {name, leader.leader} for failure in facts.unreached)
+    since_ns = leader.first.time_ns
+    heartbeats = evidence.raft_from(leader.leader, name).sustained_from(since_ns, thresholds.CAMPAIGN_NS)
+    is_silent = evidence.raft_from(name).first_from(since_ns) is None
+    return heartbeats is not None and is_silent and not is_lost
 
 
 def _fails_to_send(name: ServerName, concurrent: Sequence[LinkFault], facts: ClusterFacts) -> bool:
