@@ -246,13 +246,11 @@ class _Server:
         first = min(filter(None, asked), default=None)
         if first is not None and any(seen.leader == name and seen.last >= first for seen in self._facts.unseen_leaders):
             return None  # the server is the leader: these are responses to its unreadable requests
+        if first is None or not self._facts.estimated:
+            return first
         # Inside TLS a connection with few records is not yet known to carry Raft, and may hold the response.
-        is_doubtful = (
-            first is not None
-            and self._facts.estimated
-            and evidence.requests_from(name).first_from(first.time_ns - thresholds.TOGETHER_NS)
-        )
-        return None if is_doubtful else first
+        since_ns = max(first.time_ns - thresholds.TOGETHER_NS, gap.since.time_ns + 1 if gap.since else 0)
+        return None if evidence.requests_from(name).first_from(since_ns) else first
 
     def _repeated(self, requests: LifeSigns, gap: Gap) -> Place | None:
         """Return the first unanswered request if another followed. A lone request may have been ignored as stale."""
