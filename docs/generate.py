@@ -372,7 +372,7 @@ def figures() -> str:
         f"{encrypted[5]} of clear text.\n"
         f"- `live` keeps up with {row('compiled | small')[0].removesuffix('/s')} small messages per second.\n"
         f"- In fault drills on real clusters, the cause was named in {named} of the {evident} captures that contained\n"
-        f"  evidence of it. The output was partly wrong for {false} of the {views} captures overall.\n"
+        f"  evidence of it. Of all {views} captures, {false} produced a false statement.\n"
     )
 
 
