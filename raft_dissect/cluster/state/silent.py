@@ -67,8 +67,9 @@ class _Server:
             kind = "hung" if self._receives(begun, ended) else kind
         absence = Absence(self._name, kind, shown, begun, ended)
         # `may_respond` discards absences by their kind, so do not change the kind of one that it will discard.
-        is_starting = self._is_starting(asked or shown, ended or self._end) and not self.may_respond(absence)
-        return absence._replace(kind="unresponsive") if is_starting else absence
+        is_starting = self._is_starting(asked or shown, ended or self._end)
+        is_doubtful = is_starting or (kind == "hung" and self._served_without_responding(begun))
+        return absence._replace(kind="unresponsive") if is_doubtful and not self.may_respond(absence) else absence
 
     def _is_starting(self, begun: Place, until: Place) -> bool:
         """Whether a silence lies in the first seconds after a restart, while the server loads its log and connects."""
@@ -85,8 +86,6 @@ class _Server:
         evidence = self._evidence
         if evidence.at_port(self._name, "stalled").within(begun.time_ns, (ended or self._end).time_ns):
             return True
-        if self._served_without_responding(begun):
-            return False
         inbound = [link.connections for link in evidence.links(self._name) if link.receiver == self._name]
         until = max(ended or self._end, self._raft.first_from(begun.time_ns + thresholds.TOGETHER_NS) or self._end)
         ends = (end for group in inbound for end in group.ended(begun.time_ns, until.time_ns))
