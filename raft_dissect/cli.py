@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import gc
 import os
 import sys
@@ -59,6 +60,7 @@ def _guarded(arguments: Sequence[str]) -> int:
 
 def _run(arguments: Sequence[str]) -> int:
     gc.set_threshold(_GC_THRESHOLD)
+    atexit.register(gc.freeze)  # the interpreter's last collections would only free memory that the exit frees anyway
     # Imported here and in `_parser`, so that Ctrl-C is handled during the imports, which dominate a short run.
     from raft_dissect.capture import CaptureError
     from raft_dissect.capture.errors import UnavailableError

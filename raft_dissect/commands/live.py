@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import atexit
-import gc
 import re
 import signal
 import time
@@ -282,7 +280,6 @@ def _ended_by_signals(capture: Capturing, lines: LiveLines) -> Iterator[None]:
 @contextmanager
 def ended_after(seconds: float | None, capture: Capturing) -> Iterator[None]:
     """Stop the capture after `seconds`, if given."""
-    atexit.register(gc.freeze)  # the interpreter's last garbage collections would delay the exit on a busy host
     if seconds is None:
         yield
         return
