@@ -16,6 +16,7 @@ COMPILED = not __file__.endswith(".py")
 _HEADER_SIZE = pcap_records.HEADER_SIZE
 _DAY = pcap_records.DAY
 _SECOND = 1_000_000_000
+_MASK = 0xFFFFFFFF
 
 
 def scan_records(
@@ -37,10 +38,10 @@ def scan_records(
         if not COMPILED:
             seconds, fraction, captured, original = unpack(buffer, position - _HEADER_SIZE)
         elif little:
-            seconds = octets.u32le(buffer, position - 16)
-            fraction = octets.u32le(buffer, position - 12)
-            captured = octets.u32le(buffer, position - 8)
-            original = octets.u32le(buffer, position - 4)
+            fields = octets.u64le(buffer, position - 16)
+            seconds, fraction = fields & _MASK, fields >> 32
+            fields = octets.u64le(buffer, position - 8)
+            captured, original = fields & _MASK, fields >> 32
         else:
             seconds = octets.u32be(buffer, position - 16)
             fraction = octets.u32be(buffer, position - 12)

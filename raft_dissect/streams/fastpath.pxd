@@ -57,8 +57,8 @@ cdef class FastPath:
         now="long long", time_ns="long long", length="long long", start=Py_ssize_t, at=Py_ssize_t, stop=Py_ssize_t,
         ethertype=int, plain=bint, transport=Py_ssize_t, version=int, total=int, fragment=int, protocol=int, key=bytes,
         sequence="long long", acknowledgement="long long",
-        words=int, flags=int, direction=Direction, hosts="unsigned long long", fast_mode=int, payload=Py_ssize_t, expected="long long",
-        known="long long", peer=Direction, host=Host, window=int, identification=int, head="long long",
+        words=int, flags=int, direction=Direction, fields="unsigned long long", fast_mode=int, payload=Py_ssize_t, expected="long long",
+        known="long long", peer=Direction, host=Host, window=int, identification=int,
         is_next=bint, is_reordered=bint, acknowledged="long long",
     )
     cpdef Py_ssize_t run(self, PacketBlock block, MessageBatch batch) except -1

@@ -252,20 +252,18 @@ class FastPath:
                 slow(index)
                 continue
             elif COMPILED:
-                head = octets.u32be(data, at + 6)
-                plain = data[at] == _PLAIN_IPV4 and not head & 0x3FFF0000 and head & 0xFF == _TCP
-                head = octets.u32be(data, at + 2)
-                total = head >> 16
-                identification = head & 0xFFFF
-                sequence = octets.u32be(data, at + 24)
-                acknowledgement = octets.u32be(data, at + 28)
-                head = octets.u32be(data, at + 32)
-                words = head >> 24
-                flags = head >> 16 & 0xFF
-                window = head & 0xFFFF
-                hosts = octets.u32be(data, at + 12)
-                hosts = hosts << 32 | octets.u32be(data, at + 16)
-                direction = self._find(hosts, octets.u32be(data, at + 20), at + 12)
+                fields = octets.u64be(data, at + 2)
+                total = fields >> 48
+                identification = fields >> 32 & 0xFFFF
+                plain = data[at] == _PLAIN_IPV4 and not fields & 0x3FFF0000 and fields & 0xFF == _TCP
+                fields = octets.u64be(data, at + 20)
+                sequence = fields & _MASK
+                direction = self._find(octets.u64be(data, at + 12), fields >> 32, at + 12)
+                fields = octets.u64be(data, at + 28)
+                acknowledgement = fields >> 32
+                words = fields >> 24 & 0xFF
+                flags = fields >> 16 & 0xFF
+                window = fields & 0xFFFF
                 transport = at + _IPV4_HEADER
             else:
                 (

@@ -2,6 +2,8 @@
 
 import cython
 
+from raft_dissect.util cimport octets
+
 cdef int _APPLICATION_DATA, _NO_RECORD
 cdef Py_ssize_t _ENCRYPTED_ALERT, _HEARTBEAT_RECORD, _HEADER, _MAX_LENGTH, _LARGE
 cdef long long _UNKNOWN, _TURN_NS
@@ -43,5 +45,5 @@ cdef class RecordFollower:
 
     cdef _skip(self, long long missing)
 
-    @cython.locals(needed=Py_ssize_t, header=bytes)
+    @cython.locals(needed=Py_ssize_t, is_whole=bint, header=bytes)
     cdef Py_ssize_t _begin(self, bytes data, Py_ssize_t at, Py_ssize_t stop, Py_ssize_t end, bint is_turn) except -1

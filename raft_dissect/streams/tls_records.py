@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING
 
 from raft_dissect.streams import tls_handshakes
+from raft_dissect.util import octets
 from raft_dissect.values.messages import Place
 from raft_dissect.values.observations import End, TlsRecord
 from raft_dissect.values.saturation import Saturation
@@ -153,7 +154,8 @@ class RecordFollower:
     def _begin(self, data: bytes, at: int, stop: int, end: int, is_turn: bool) -> int:
         """Read a header, which may span segments. Return the offset after it, or the next offset to try if invalid."""
         needed = _HEADER - len(self._header)
-        header = self._header + data[at : min(at + needed, stop)]
+        is_whole = needed == _HEADER and at + _HEADER <= stop
+        header = octets.part(data, at, _HEADER) if is_whole else self._header + data[at : min(at + needed, stop)]
         self._header = header if len(header) < _HEADER and stop == end else b""
         if not starts_record(header):
             self.chained = 0

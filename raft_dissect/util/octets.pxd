@@ -1,7 +1,20 @@
-# Inline C versions of the functions in util/octets.py. A single bounds check covers all bytes of an integer, so that
-# the compiler can read them with one load.
+# Inline C versions of the functions in util/octets.py. Each integer takes one bounds check and one load: at the low
+# optimization level of the build, the compiler would not merge the loads of single bytes.
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from libc.stdint cimport uint32_t, uint64_t
+from libc.string cimport memcpy
+
+cdef extern from *:
+    """
+    #ifdef _MSC_VER
+    #define __builtin_bswap32 _byteswap_ulong
+    #define __builtin_bswap64 _byteswap_uint64
+    #endif
+    """
+    const bint PY_BIG_ENDIAN
+    uint32_t _swap32 "__builtin_bswap32" (uint32_t)
+    uint64_t _swap64 "__builtin_bswap64" (uint64_t)
 
 
 cdef inline const unsigned char *_at(bytes data, Py_ssize_t at, Py_ssize_t size) except NULL:
@@ -11,37 +24,27 @@ cdef inline const unsigned char *_at(bytes data, Py_ssize_t at, Py_ssize_t size)
 
 
 cdef inline unsigned int u32be(bytes data, Py_ssize_t at) except? 0xFFFFFFFF:
-    cdef const unsigned char *octet = _at(data, at, 4)
-    return (
-        <unsigned int>octet[0] << 24
-        | <unsigned int>octet[1] << 16
-        | <unsigned int>octet[2] << 8
-        | <unsigned int>octet[3]
-    )
+    cdef uint32_t value
+    memcpy(&value, _at(data, at, 4), 4)
+    return value if PY_BIG_ENDIAN else _swap32(value)
+
+
+cdef inline unsigned long long u64be(bytes data, Py_ssize_t at) except? 0xFFFFFFFFFFFFFFFF:
+    cdef uint64_t value
+    memcpy(&value, _at(data, at, 8), 8)
+    return value if PY_BIG_ENDIAN else _swap64(value)
 
 
 cdef inline unsigned int u32le(bytes data, Py_ssize_t at) except? 0xFFFFFFFF:
-    cdef const unsigned char *octet = _at(data, at, 4)
-    return (
-        <unsigned int>octet[0]
-        | <unsigned int>octet[1] << 8
-        | <unsigned int>octet[2] << 16
-        | <unsigned int>octet[3] << 24
-    )
+    cdef uint32_t value
+    memcpy(&value, _at(data, at, 4), 4)
+    return _swap32(value) if PY_BIG_ENDIAN else value
 
 
 cdef inline unsigned long long u64le(bytes data, Py_ssize_t at) except? 0xFFFFFFFFFFFFFFFF:
-    cdef const unsigned char *octet = _at(data, at, 8)
-    return (
-        <unsigned long long>octet[0]
-        | <unsigned long long>octet[1] << 8
-        | <unsigned long long>octet[2] << 16
-        | <unsigned long long>octet[3] << 24
-        | <unsigned long long>octet[4] << 32
-        | <unsigned long long>octet[5] << 40
-        | <unsigned long long>octet[6] << 48
-        | <unsigned long long>octet[7] << 56
-    )
+    cdef uint64_t value
+    memcpy(&value, _at(data, at, 8), 8)
+    return _swap64(value) if PY_BIG_ENDIAN else value
 
 
 cdef inline bytes part(bytes data, Py_ssize_t at, Py_ssize_t size):

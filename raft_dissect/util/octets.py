@@ -11,6 +11,11 @@ def u32be(data: bytes, at: int) -> int:
     return data[at] << 24 | data[at + 1] << 16 | data[at + 2] << 8 | data[at + 3]
 
 
+def u64be(data: bytes, at: int) -> int:
+    """Read 64 bits in network byte order."""
+    return u32be(data, at) << 32 | u32be(data, at + 4)
+
+
 def u32le(data: bytes, at: int) -> int:
     """Read 32 bits in little-endian order."""
     return data[at + 3] << 24 | data[at + 2] << 16 | data[at + 1] << 8 | data[at]

@@ -36,6 +36,7 @@ _MEMBER_ROWS = 32
 _QUEUE = 8
 _HEAD_RECORDS = (24, 25, 32)
 """Possible sizes of a TLS record that holds only the 8-byte request header, which the Go client writes separately."""
+_LARGEST_HEAD = max(_HEAD_RECORDS)
 _ENTRY_RECORD = 1000
 """Minimum size in bytes of a TLS record that can hold a database page."""
 _HANDSHAKE_NS = 1_000_000_000
@@ -338,7 +339,7 @@ class ClientActivity:
         Leader probes are not counted, because their body is short.
         """
         for record in records:
-            if not record.by_client:
+            if not record.by_client or (self._head is None and _LARGEST_HEAD < record.size < _ENTRY_RECORD):
                 continue
             connection, head = record.connection, self._head
             self._head = record if record.size in _HEAD_RECORDS else None
