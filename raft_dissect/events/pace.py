@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.events.kinds import BEGINNINGS
 from raft_dissect.values import MemberList
+from raft_dissect.values.steady import first_pause
 
 if TYPE_CHECKING:
     from raft_dissect.values import Stream
@@ -59,20 +60,11 @@ class Pace:
 
         The result assumes that no messages arrive other than the given ones.
         """
-        streams, times = batch.streams[row:end], batch.times[row:end]
-        last = {sender: [time_ns] for sender, time_ns in self._last_message_ns.items()}
-        lasts = {
-            stream: last.get(_sender_key(stream), []) for stream in set(streams)
-        }  # one sender's streams share a list
-        if not all(lasts.values()):
+        numbers = {sender: number for number, sender in enumerate(self._last_message_ns)}
+        senders = {stream: numbers.get(_sender_key(stream), -1) for stream in set(batch.streams[row:end])}
+        if -1 in senders.values():
             return 0
-        silences = []
-        for stream, time_ns in zip(streams, times, strict=True):
-            previous = lasts[stream]
-            if time_ns - previous[0] >= PAUSE_NS:
-                silences.append(previous[0])
-            previous[0] = time_ns
-        return min([*silences, *(time_ns for (time_ns,) in last.values())]) + PAUSE_NS
+        return first_pause(batch, row, end, senders, list(self._last_message_ns.values()), PAUSE_NS) + PAUSE_NS
 
     def _note_change(self, time_ns: int) -> None:
         self._last_change_ns = max(self._last_change_ns, time_ns)

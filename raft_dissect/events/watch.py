@@ -150,7 +150,8 @@ class Watch:
         due_ns = NEVER_NS
         for state in self._clusters.values():
             if state.findings is not None:
-                due_ns = min(due_ns, self._diagnosis_ns(state) if self._pace.was_steady else state.findings.due_ns)
+                diagnosis_ns = self._diagnosis_ns(state) if self._pace.was_steady else state.findings.due_ns
+                due_ns = min(due_ns, diagnosis_ns, self._forgot_ns + _FORGET_NS)
         return due_ns
 
     def _pending_ns(self) -> int:

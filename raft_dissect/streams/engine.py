@@ -65,7 +65,7 @@ MAX_HELD = 32 * 1024 * 1024
 MAX_CONNECTIONS = 50_000
 """Maximum number of tracked connections, at about 4 KiB each. A port scan opens many empty ones."""
 
-_MAX_TICKS = 500
+_MAX_TICKS = 3000
 """Maximum number of ticks of capture time that one batch may span."""
 _MAX_WAITING = 6
 """Timers per connection above which stale timers are purged. An open connection has at most four."""

@@ -22,3 +22,7 @@ cdef class Template:
 
 @cython.locals(first=Py_ssize_t, type_="long long")
 cpdef Py_ssize_t lasting(MessageBatch batch, Py_ssize_t row, Py_ssize_t end) except -1
+
+
+@cython.locals(sender=Py_ssize_t, time_ns="long long", previous_ns="long long")
+cpdef first_pause(MessageBatch batch, Py_ssize_t row, Py_ssize_t end, dict senders, list last_ns, long long pause_ns)

@@ -15,7 +15,7 @@ from raft_dissect.values.batches import WORDS, shape_column
 from raft_dissect.wire import form_of, table
 
 if TYPE_CHECKING:
-    from raft_dissect.values import Message
+    from raft_dissect.values import Message, Stream
     from raft_dissect.values.batches import MessageBatch
     from raft_dissect.wire import Preamble
 
@@ -107,6 +107,24 @@ def lasting(batch: MessageBatch, row: int, end: int) -> int:
         if type_ != _APPEND_ENTRIES and type_ != _APPEND_ENTRIES_RESULT:
             first = row
     return first
+
+
+def first_pause(
+    batch: MessageBatch, row: int, end: int, senders: dict[Stream | None, int], last_ns: list[int], pause_ns: int
+) -> int:
+    """Return the earliest time after which a sender has no message for `pause_ns`, or none at all up to `end`.
+
+    `senders` maps each stream to an index of `last_ns`, the times of the senders' latest messages, which are updated.
+    """
+    pauses = []
+    while row < end:
+        sender, time_ns = senders[batch.streams[row]], batch.times[row]
+        previous_ns = last_ns[sender]
+        if time_ns - previous_ns >= pause_ns:
+            pauses.append(previous_ns)
+        last_ns[sender] = time_ns
+        row += 1
+    return min(pauses + last_ns)
 
 
 def template(message: Message, variable_fields: frozenset[str]) -> Template | None:

@@ -28,3 +28,9 @@ cdef class Lags:
 
     @cython.locals(peak=_Peak, place=Py_ssize_t)
     cdef _Peak _first(self, long long time_ns)
+
+
+@cython.locals(peak=_Peak, known=_Peak)
+cdef dict _by_interval(found, long long width)
+
+cdef _lag(_Peak peak)

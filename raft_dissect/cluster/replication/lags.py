@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 _MAX_INTERVALS = 200
 _FIRST_NS = 1_000_000
 """The initial interval length. It doubles whenever there are too many intervals."""
+_new_tuple = tuple.__new__
+"""Creates a named tuple without the Python call of its constructor."""
 
 
 class _Peak:
@@ -110,7 +112,9 @@ def merged(lags: Iterable[Lags], first_ns: int, end_ns: int) -> tuple[Lag, ...]:
     """Combine several lag records of one follower, in intervals that suit the period from `first_ns` to `end_ns`."""
     parts = list(lags)
     width = _width(max((part._width_ns for part in parts), default=_FIRST_NS), first_ns, end_ns)
-    found = _by_interval((peak for part in parts for peak in part._found), width)
-    return tuple(
-        Lag(Place(peak.time_ns, peak.frame, peak.file), peak.entries, peak.bytes) for _, peak in sorted(found.items())
-    )
+    found = _by_interval([peak for part in parts for peak in part._found], width)
+    return tuple([_lag(found[number]) for number in sorted(found)])
+
+
+def _lag(peak: _Peak) -> Lag:
+    return _new_tuple(Lag, (_new_tuple(Place, (peak.time_ns, peak.frame, peak.file)), peak.entries, peak.bytes))
