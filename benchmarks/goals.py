@@ -8,6 +8,7 @@ To add a goal, add a line to `GOALS`. The goals are for the compiled build.
 from __future__ import annotations
 
 import argparse
+import json
 import sys
 from functools import cache
 from pathlib import Path
@@ -15,7 +16,7 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, NamedTuple
 
 import readers
-from measure import make, measure
+from measure import Capture, make, measure
 from run import machine, write
 from tables import table
 
@@ -60,7 +61,7 @@ class _Bench:
 
     def __init__(self, form: Ours, directory: Path, rounds: int) -> None:
         self._form, self._rounds = form, rounds
-        self._capture = cache(lambda name, scale: make(name, scale, directory / f"{scale:g}"))
+        self._capture = cache(lambda name, scale: _capture(name, scale, directory / f"{scale:g}"))
 
     def rows(self, goal: Goal) -> list[tuple[str, ...]]:
         """Return one row for each command of a goal."""
@@ -84,6 +85,17 @@ class _Bench:
         return measured
 
 
+def _capture(name: str, scale: float, directory: Path) -> Capture:
+    """Generate a capture, or reuse that of an earlier run: a month takes minutes to generate."""
+    summary = directory / f"{name}.json"
+    if summary.exists():
+        known = json.loads(summary.read_text())
+        return Capture(**{**known, "path": directory / known["path"]})
+    capture = make(name, scale, directory)
+    summary.write_text(json.dumps({**capture._asdict(), "path": capture.path.name}))
+    return capture
+
+
 def _verdict(goal: Goal, ours: Measure, other: Measure) -> tuple[str, str]:
     """The ratio, and the goal with whether it is met."""
     is_speedup = goal.versus == TSHARK
@@ -102,7 +114,7 @@ def main() -> None:
     parser.add_argument("--ours", default="", metavar="LABEL=PYTHON", help="an installation (default: this checkout)")
     parser.add_argument("--rounds", type=int, default=3, help="the fastest round counts (default: 3)")
     parser.add_argument("--max-scale", type=float, default=30, help="skip larger captures; 90 is a month (default: 30)")
-    parser.add_argument("--directory", type=Path, help="keep the captures here")
+    parser.add_argument("--directory", type=Path, help="keep the captures here, and reuse them in later runs")
     parser.add_argument("--write-docs", action="store_true", help="write the table into the manual")
     options = parser.parse_args()
     if unknown := set(options.captures) - {goal.capture for goal in GOALS}:

@@ -6,6 +6,7 @@ Each wrapper takes Ethernet, IPv4 and TCP without options, loss or reordering, a
 from __future__ import annotations
 
 import struct
+from functools import lru_cache
 from heapq import merge
 from itertools import islice
 from typing import TYPE_CHECKING
@@ -37,6 +38,7 @@ def _record(size: int, kind: int = _APPLICATION_DATA) -> bytes:
     return struct.pack(">BHH", kind, 0x0303, size) + b"\xa5" * size
 
 
+@lru_cache(maxsize=16)
 def _sealed(size: int) -> bytes:
     """The TLS 1.3 records for `size` bytes of plaintext."""
     return b"".join(_record(min(size - start, _LARGEST_RECORD) + _AEAD) for start in range(0, size, _LARGEST_RECORD))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from typing import TYPE_CHECKING
 
 from traffic import LAYOUT, Flow, handshake, host_of
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
 _SECOND = 1_000_000
 _HEARTBEAT = 500_000
 """Microseconds between two heartbeats of dqlite."""
+_MESSAGE = 20
+"""Microseconds between two messages of a burst."""
 _DAY = 86_400 * _SECOND
 _FIRST_PORT, _PORTS = 20_000, 40_000
 
@@ -29,6 +32,8 @@ class _Peers:
         self.servers = range(1, servers + 1)
         self.now = 0
         self._flows: dict[tuple[int, int], Flow] = {}
+        self._sent: deque[tuple[Flow, bytes]] = deque(maxlen=2 * (servers - 1))
+        """The latest messages: as many as one heartbeat and its responses take."""
         self._opened = 0
         self._leader = 1
         self._term = 1
@@ -38,7 +43,7 @@ class _Peers:
         """Type and data of the entries that are sent."""
 
     def say(self, sender: int, receiver: int, kind: int, fields: dict[str, int], entries: int = 0) -> Timed:
-        """Send one message, and advance the time by 20 microseconds."""
+        """Send one message, and advance the time."""
         flow = self._flows.get((sender, receiver))
         if flow is None:
             port = _FIRST_PORT + self._opened % _PORTS
@@ -52,7 +57,8 @@ class _Peers:
         data = wire.encode_message(kind, fields, layout=LAYOUT, entries=content)
         for start in range(0, len(data), 1448):
             yield self.now, flow.packet(data[start : start + 1448]), start + 1448 >= len(data)
-        self.now += 20
+        self.now += _MESSAGE
+        self._sent.append((flow, data))
 
     def beat(self, entries: int = 0) -> Timed:
         """The leader sends every follower the next entries or a heartbeat, and they respond."""
@@ -65,6 +71,16 @@ class _Peers:
         for follower in others:
             result = {"term": self._term, "last_log_index": self._index}
             yield from self.say(follower, self._leader, table.APPEND_ENTRIES_RESULT, result)
+
+    def idle(self, until: float) -> Timed:
+        """Heartbeats up to a time. They are all alike, so they are encoded only once: a month has 20 million."""
+        yield from self.beat()
+        self.now += _HEARTBEAT
+        while self.now < until:
+            for flow, data in self._sent:
+                yield self.now, flow.packet(data), 1
+                self.now += _MESSAGE
+            self.now += _HEARTBEAT
 
     def elect(self, candidate: int) -> Timed:
         """A server requests votes from all others, wins, and leads."""
@@ -87,9 +103,7 @@ def days(count: float) -> Timed:
     """Nothing but heartbeats."""
     peers = _Peers()
     yield from peers.elect(1)
-    while peers.now < count * _DAY:
-        yield from peers.beat()
-        peers.now += _HEARTBEAT
+    yield from peers.idle(count * _DAY)
 
 
 def storm(elections: int) -> Timed:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import struct
 import sys
+from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -68,11 +69,17 @@ class Flow:
 
 def tcp_packet(ends: bytes, source: int, destination: int, sequence: int, ack: int, flags: int, data: bytes) -> bytes:
     """One packet; `ends` are the source and destination address."""
+    tcp = _TCP.pack(source, destination, sequence, ack, 0x50, flags, 65535, 0, 0)
+    return _lower_headers(ends, len(data)) + tcp + data
+
+
+@lru_cache(maxsize=64)
+def _lower_headers(ends: bytes, size: int) -> bytes:
+    """The Ethernet and IP headers for `size` bytes of payload."""
     ethernet = b"\x02\0\0\0\0" + ends[7:8] + b"\x02\0\0\0\0" + ends[3:4] + b"\x08\0"
     # With segmentation offload, the length field is 0.
-    length = 40 + len(data) if len(data) < 65_000 else 0
-    ip = _IP.pack(0x45, 0, length, 0, 0x4000, 64, 6, 0, ends[:4], ends[4:])
-    return ethernet + ip + _TCP.pack(source, destination, sequence, ack, 0x50, flags, 65535, 0, 0) + data
+    length = 40 + size if size < 65_000 else 0
+    return ethernet + _IP.pack(0x45, 0, length, 0, 0x4000, 64, 6, 0, ends[:4], ends[4:])
 
 
 class Cluster:
