@@ -421,7 +421,8 @@ class Engine:
         """Set a timer for the time by which the sender of a SYN will have given up, unless one is already set."""
         if not connection.awaited and not connection.given_up:
             connection.awaited = True
-            self._set_timer(self._transport.given_up_ns(connection), connection, None)
+            # `--process` writes a SYN with its original time once the first message follows, which may be much later.
+            self._set_timer(max(self._transport.given_up_ns(connection), self._fast.now + GRACE_NS), connection, None)
 
     def _wait_for(self, connection: Connection, direction: Direction | None) -> None:
         """Set a timer to skip the holes of a direction or, if no direction is given, to end a reset connection."""
