@@ -61,12 +61,12 @@ def repeated_snapshots(facts: ClusterFacts) -> Iterator[Finding]:
         if len(snapshots) < _REPEATED:
             continue
         rounds = _rounds(snapshots)
-        is_retried = len(rounds) >= _REPEATED
-        what, advice = (
-            _describe_retries(facts, [copies[0] for copies in rounds])
-            if is_retried
-            else _describe_duplicates(snapshots[0])
-        )
+        is_needless = all(snapshot.outcome == "already_had" for snapshot in snapshots)
+        is_retried = len(rounds) >= _REPEATED and not is_needless
+        if is_retried:
+            what, advice = _describe_retries(facts, [copies[0] for copies in rounds])
+        else:
+            what, advice = (_describe_needless if is_needless else _describe_duplicates)(snapshots[0])
         total = size(sum(snapshot.bytes or 0 for snapshot in snapshots))
         yield Finding(
             "warning" if is_retried else "note",
@@ -85,6 +85,15 @@ def _describe_duplicates(snapshot: Snapshot) -> tuple[str, str]:
         f"{capital(server(snapshot.leader))} sent duplicates of a snapshot to {server(snapshot.follower)}",
         "No action is needed: this known defect only wastes bandwidth when a follower returns. Run "
         "`raft-dissect audit` for details.",
+    )
+
+
+def _describe_needless(snapshot: Snapshot) -> tuple[str, str]:
+    """Return the text and the advice for snapshots whose entries the follower already had."""
+    leader = server(snapshot.leader)
+    return (
+        f"{capital(leader)} repeatedly sent snapshots that {server(snapshot.follower)} did not need",
+        f"Check the log and the disk of {leader}. A full disk on the leader can cause this.",
     )
 
 
