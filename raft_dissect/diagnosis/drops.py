@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 _FROM_MISSING_PACKETS = frozenset(
     {
-        *("blocking_statement", "long_wait", "stale_clients", "handshakes_stalled", "connection_pileup"),
+        *("blocking_statement", "long_wait", "stale_clients", "handshakes_stalled"),
         *("server_stalls", "slow_leader_disk", "slow_disks", "slow_follower", "distant_servers", "slow_network"),
         *("slow_catch_up", "failed_snapshots", "failed_transfer", "election_storm", "vain_candidate", "slow_votes"),
         *("former_member", "unseen_voters", "one_sided"),

@@ -43,10 +43,12 @@ def pileups(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
 def _idle(route: Connections, evidence: Evidence) -> tuple[list[Place], list[Place]]:
     """Return the first packets of the idle connections: those opened during the capture, and the older ones."""
     idle_ns = evidence.end.time_ns - _IDLE_NS
+    dropped = evidence.drops.last_until(evidence.end.time_ns)  # the capture may lack the end of older connections
     idle = [
         connection
         for connection in route.open
         if connection.is_established and max(connection.sent.last_ns, connection.served.last_ns) <= idle_ns
+        if dropped is None or (connection.accepted is not None and connection.accepted > dropped)
     ]
     opened = [
         connection.accepted
