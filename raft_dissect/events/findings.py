@@ -15,7 +15,7 @@ from raft_dissect.values import Place
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.diagnosis import Finding
 
@@ -29,6 +29,11 @@ _LOSS_SHOWS_NS = 12 * SECOND_NS
 
 Random packet loss can stall one direction just as those faults do, and is recognized only after it has affected enough
 other segments.
+"""
+_RECONNECTS_NS = 10 * SECOND_NS
+"""How long a partition must persist to be emitted, if only established connections have failed.
+
+A firewall that has lost their state looks the same until a new connection succeeds.
 """
 _CLIENTS_GIVE_UP_NS = 20 * SECOND_NS
 """A client that uses timeouts reconnects and resumes writing within this time."""
@@ -107,6 +112,7 @@ class FindingEvents:
             same = [finding for finding in found if key in (_key(finding), *_former_keys(finding, facts))]
             if any(finding.ended is None for finding in same):
                 continue
+            subjects = set(emitted.servers) if emitted.kind == "partition" else key[1]
             last = max(same, key=lambda finding: finding.ended or now, default=None)
             if last is not None and last.ended is not None:
                 yield self._end(key, last, last.ended, cluster)
@@ -114,7 +120,7 @@ class FindingEvents:
                 continue  # the finding may have vanished only because packets were dropped
             elif not KINDS[emitted.kind].tracks_end:
                 del self._open[key]  # the finding has been evicted from the history
-            elif not any(finding.ended is None and key[1] & set(finding.servers) for finding in found):
+            elif not any(finding.ended is None and subjects & set(finding.servers) for finding in found):
                 # A better explanation replaces a finding silently. Without one, the fault is over.
                 yield self._end(key, emitted._replace(ended=now), Place(now.time_ns, 0), cluster)
 
@@ -126,7 +132,15 @@ def _wait_ns(finding: Finding, facts: ClusterFacts) -> float:
         return max(_CERTAIN_NS, 2e9 * facts.election_timeout_seconds)
     if finding.kind == "stale_clients":
         return _CLIENTS_GIVE_UP_NS
+    if finding.kind == "partition" and not any(_is_attempt(failure, finding) for failure in facts.unreached):
+        return _RECONNECTS_NS
     return _LOSS_SHOWS_NS if finding.kind in _LIKE_LOSS else _CERTAIN_NS
+
+
+def _is_attempt(failure: Unreached, finding: Finding) -> bool:
+    """Whether a failure is an ongoing attempt to open a connection between two servers of a finding."""
+    is_between = failure.sender in finding.servers and failure.receiver in finding.servers
+    return is_between and failure.kind != "unacknowledged" and failure.ended is None
 
 
 def _key(finding: Finding) -> _Key:
