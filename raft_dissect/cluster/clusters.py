@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
 from raft_dissect.cluster.servers.addresses import configured_key, keys_of, port_of
 from raft_dissect.cluster.servers.answers import partners, same_candidate
+from raft_dissect.util.addresses import is_loopback
 from raft_dissect.values import (
     Diagnostic,
     Endpoint,
@@ -271,6 +272,18 @@ class Clusters(Generic[L]):
                 self._find_sender(stream, next(iter(ports)))
         if self._anonymous and len(self._live) > 1:
             self._match()
+            self._join_by_source()
+
+    def _join_by_source(self) -> None:
+        """Merge the clusters of streams from one host to the same port of other hosts.
+
+        A server that is cut off receives nothing, so its own listening port is never seen.
+        """
+        first: dict[tuple[str, int], _Cluster[L]] = {}
+        for stream, cluster in self._anonymous.items():
+            host = stream.source.host
+            if host != stream.destination.host and not is_loopback(host):
+                self._join({cluster.root, first.setdefault((host, stream.destination.port), cluster).root})
 
     def _match(self) -> None:
         """Merge clusters whose streams match as requests and responses, or carry one candidate's vote requests."""

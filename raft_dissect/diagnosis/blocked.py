@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 def blocked_links(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield one finding for each partition, and one for each server that cannot be reached in one direction."""
     faults = [fault for fault in facts.link_faults if fault.kind not in ("loss", "forgotten")]
+    faults = [fault for fault in faults if not any(_rejects_acks(other, fault, facts) for other in faults)]
     mutual = [f for f in faults if f.kind in ("blocked", "filtered") and any(_is_reverse(f, g, facts) for g in faults)]
     partitions = [_partition(facts, together) for together in _concurrent(mutual, facts)]
     yield from partitions
@@ -44,6 +45,12 @@ def _isolated(mutual: Sequence[LinkFault], fault: LinkFault) -> set[ServerName]:
 def _is_reverse(fault: LinkFault, other: LinkFault, facts: ClusterFacts) -> bool:
     is_opposite = (other.sender, other.receiver) == (fault.receiver, fault.sender)
     return is_opposite and other.kind in ("blocked", "filtered") and _overlap(fault, other, facts)
+
+
+def _rejects_acks(firewall: LinkFault, fault: LinkFault, facts: ClusterFacts) -> bool:
+    """Whether a firewall rejects the opposite direction, which explains why the segments are not acknowledged."""
+    is_opposite = (firewall.sender, firewall.receiver) == (fault.receiver, fault.sender)
+    return is_opposite and (firewall.kind, fault.kind) == ("rejected", "blocked") and _overlap(fault, firewall, facts)
 
 
 def _overlap(fault: LinkFault, other: LinkFault, facts: ClusterFacts) -> bool:

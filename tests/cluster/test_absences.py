@@ -398,7 +398,7 @@ def test_an_outage_counts_although_tracing_of_the_server_began_with_its_restart(
 def test_servers_that_send_from_second_addresses_are_not_unresponsive() -> None:
     """A healthy cluster, traced at its leader. The members listen on 10.77.0.N, and send from 10.77.0.10N."""
     report = analyze(TEST_DATA / "reported" / "second-addresses.inside.pcapng.gz")
-    assert [cluster.absences for cluster in report.all_clusters] == [(), ()]
+    assert [cluster.absences for cluster in report.all_clusters] == [()]
 
 
 def test_a_follower_whose_requests_are_only_system_calls_is_not_hung() -> None:
