@@ -40,6 +40,8 @@ A leader retries every second, but a follower reconnects only when it starts an 
 """
 ELECTION_NS = 13 * SECOND_NS
 """A quorum elects a leader within this time, which is long enough for two election rounds in dqlite."""
+BACKOFF_NS = 14 * SECOND_NS
+"""After an outage, TCP retransmits within this time, unless go-dqlite's 30 s user timeout has closed the connection."""
 STARTING_NS = 15 * SECOND_NS
 """On a busy host, a restarted server can take this long to load its log and to connect to the leader."""
 LOSSY_STALL_NS = 15 * SECOND_NS

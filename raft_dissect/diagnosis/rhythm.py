@@ -5,18 +5,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.state.silent import is_ignored
+from raft_dissect.cluster.intervals import between
+from raft_dissect.cluster.state.campaigns import is_ignored
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.network import HIGH_MEDIAN_RTT_SECONDS, MIN_RTT_SAMPLES, high_round_trip
 from raft_dissect.diagnosis.words import capital, seconds_between, server
 from raft_dissect.util.units import SECOND_NS, duration
+from raft_dissect.values import Place
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.cluster.facts import ClusterFacts, Leadership, LinkFault, ServerName, Unreached
+    from raft_dissect.cluster.facts import CatchUp, ClusterFacts, Leadership, LinkFault, ServerName, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
-    from raft_dissect.values import Place
 
 _RECENT_NS = 60 * SECOND_NS
 """Stalls and vote requests are counted over the last minute."""
@@ -57,7 +58,8 @@ def stalling_followers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
         return
     since_ns = max(leader.first.time_ns, evidence.since_ns, end_ns - _RECENT_NS)
     # A follower does not respond while a long message is arriving.
-    receiving = {backlog.follower for backlog in facts.backlogs if backlog.evidence in ("snapshots", "saturated")}
+    receiving = {backlog.follower for backlog in facts.backlogs if backlog.evidence != "entries"}
+    receiving |= {catch_up.follower for catch_up in facts.catch_ups if _resends(catch_up)}
     for name in [name for name in _followers(leader, evidence) if name not in receiving]:
         stalls = list(_stalls(name, leader.leader, since_ns, evidence))
         # A server that is cut off is silent between its vote requests; those pauses are not stalls.
@@ -87,6 +89,11 @@ def stalling_followers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
         )
 
 
+def _resends(catch_up: CatchUp) -> bool:
+    """Whether a follower keeps rejecting entries, so that the leader resends all of them in each request."""
+    return catch_up.finished is None and catch_up.rejections >= _MIN_STALLS
+
+
 def _stalls(name: ServerName, leader: ServerName, since_ns: int, evidence: Evidence) -> Iterator[tuple[Place, Place]]:
     """Return the pauses in a follower's responses while its host kept acknowledging the requests."""
     for first, last in evidence.raft_from(name, leader).gaps(since_ns, evidence.end.time_ns):
@@ -96,6 +103,18 @@ def _stalls(name: ServerName, leader: ServerName, since_ns: int, evidence: Evide
                 yield first, last
 
 
+def _vote_requests(
+    name: ServerName, leader: ServerName, period: tuple[int, int], facts: ClusterFacts, evidence: Evidence
+) -> list[Place]:
+    """Return the start of each round of vote requests. Inside TLS, any message after a pause may be one."""
+    starts = evidence.raft_from(name, leader).starts(*period)
+    if facts.estimated or not starts:
+        return starts
+    elections = between(facts.elections, Place(period[0], 0), evidence.end)
+    asked_ns = [election.place.time_ns for election in elections if election.candidate == name]
+    return [start for start in starts if any(abs(start.time_ns - ns) <= thresholds.TOGETHER_NS for ns in asked_ns)]
+
+
 def ignored_candidates(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
     """Yield the servers whose vote requests the leader answers, but to which it never sends a heartbeat."""
     leader, end_ns = _current_leader(facts), evidence.end.time_ns
@@ -103,7 +122,7 @@ def ignored_candidates(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
         return
     recently = max(leader.first.time_ns, end_ns - _RECENT_NS), end_ns - thresholds.JUST_NOW_NS
     for name in _followers(leader, evidence):
-        requests = evidence.raft_from(name, leader.leader).starts(*recently)
+        requests = _vote_requests(name, leader.leader, recently, facts, evidence)
         rounds = [asked for asked in requests if is_ignored(name, leader.leader, asked, facts, evidence)]
         if len(rounds) < _MIN_CAMPAIGNS:
             continue

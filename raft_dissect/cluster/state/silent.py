@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import Absence
+from raft_dissect.cluster.state.campaigns import campaigning
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -20,19 +21,7 @@ def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> list[Ab
     """Return the periods in which a server left requests unanswered; they may overlap."""
     server = _Server(facts, name, evidence)
     unanswered = (found for found in (*server.as_follower(), *server.at_the_end()) if not server.may_respond(found))
-    return [*unanswered, *server.as_former_leader(), *server.campaigning()]
-
-
-def is_ignored(name: ServerName, leader: ServerName, asked: Place, facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether a leader responded to this server's vote request, but has since sent heartbeats only to other servers."""
-    sent, asked_ns = evidence.raft_from(leader, name), asked.time_ns
-    has_failed = any(failure.receiver == name and failure.last >= asked for failure in facts.unreached)
-    # A server in a restart loop asks for votes at each start, and is gone again before it gets many heartbeats.
-    has_failed |= any(end.place > asked for link in evidence.links(name) for end in link.connections.ended(asked_ns))
-    is_answered = sent.within(asked_ns, asked_ns + thresholds.TOGETHER_NS) is not None
-    if has_failed or not is_answered or sent.sustained_from(asked_ns, thresholds.FOLLOWING_NS):
-        return False
-    return evidence.raft_from(leader).sustained_from(asked_ns, thresholds.FOLLOWING_NS) is not None
+    return [*unanswered, *server.as_former_leader(), *campaigning(facts, name, evidence)]
 
 
 class _Server:
@@ -68,7 +57,7 @@ class _Server:
         absence = Absence(self._name, kind, shown, begun, ended)
         # `may_respond` discards absences by their kind, so do not change the kind of one that it will discard.
         is_starting = self._is_starting(asked or shown, ended or self._end)
-        is_doubtful = is_starting or (kind == "hung" and self._served_without_responding(begun))
+        is_doubtful = is_starting or (kind == "hung" and self._may_be_in_backoff(begun, ended or self._end))
         return absence._replace(kind="unresponsive") if is_doubtful and not self.may_respond(absence) else absence
 
     def _is_starting(self, begun: Place, until: Place) -> bool:
@@ -97,15 +86,19 @@ class _Server:
             for connection in group.open
         )
 
-    def _served_without_responding(self, until: Place) -> bool:
-        """Whether the server has served clients, but has left every request unanswered.
+    def _may_be_in_backoff(self, begun: Place, until: Place) -> bool:
+        """Whether the responses may be waiting for a TCP retransmission, after an outage that preceded the capture.
 
-        Its responses may then be waiting for a TCP retransmission, after an outage that preceded the capture.
+        That looks like a hang until the server leaves a handshake unanswered, or its connection proves to be idle.
         """
         first = self._evidence.raft_to(self._name).first_from(self._evidence.since_ns)
-        if first is None or self._raft.last_until(until.time_ns) is not None:
+        if first is None or self._raft.last_until(begun.time_ns) is not None:
             return False
-        return self._working.within(first.time_ns + thresholds.TOGETHER_NS, until.time_ns) is not None
+        if self._working.within(first.time_ns + thresholds.TOGETHER_NS, begun.time_ns):
+            return True  # it served clients without responding to requests
+        is_stalled = self._evidence.at_port(self._name, "stalled").within(begun.time_ns, until.time_ns) is not None
+        is_long = until.time_ns - first.time_ns >= thresholds.BACKOFF_NS
+        return not (is_stalled or is_long or self._has_idle_connection())
 
     def may_respond(self, absence: Absence) -> bool:
         """Whether a seemingly silent server kept sending on another connection, which may carry its responses."""
@@ -315,42 +308,3 @@ class _Server:
             gap = self._working.gap_at(failure.place.time_ns) if failure.kind == "untaken" else None
             if failure.receiver == self._name and gap is not None and (gap.until is None or gap.until > failure.last):
                 yield Absence(self._name, "hung", failure.place, failure.place, gap.until)
-
-    def campaigning(self) -> Iterator[Absence]:
-        """Yield an absence if the server keeps requesting votes because the leader's heartbeats do not reach it."""
-        facts = self._facts
-        leader = max(facts.leaders, key=lambda leadership: leadership.term, default=None)
-        if leader is None or leader.leader == self._name or leader.ended_by != "capture_end":
-            return
-        rounds: list[Place] = []
-        for election in reversed(facts.elections):
-            if election.place < leader.first or (
-                rounds and rounds[-1].time_ns - election.place.time_ns > thresholds.CAMPAIGN_NS
-            ):
-                break
-            if election.candidate == self._name and election.term > leader.term:
-                rounds.append(election.place)
-        # Only a capture at the leader shows this server's responses. Elsewhere, require several rounds, because one
-        # lost heartbeat or a restart explains a few.
-        is_addressed = self._evidence.raft_from(leader.leader, self._name).last_until(self._end.time_ns)
-        least = 1 if is_addressed or facts.vantage == leader.leader else thresholds.MIN_REFUSALS
-        if len(rounds) < least or self._end.time_ns - rounds[0].time_ns > thresholds.CAMPAIGN_NS:
-            return
-        if self._end.time_ns - rounds[-1].time_ns < thresholds.HUNG_NS:
-            return  # a process that wakes up asks for votes just before it responds again
-        if self._installs_snapshots(rounds[-1]):
-            return  # heartbeats wait behind a long transfer
-        if self._raft.sustained_from(rounds[0].time_ns - thresholds.HUNG_NS, thresholds.HUNG_NS):
-            return
-        is_replica = self._is_member() and not is_ignored(self._name, leader.leader, rounds[-1], facts, self._evidence)
-        if self._raft.first_from(rounds[0].time_ns + thresholds.TOGETHER_NS) is None and is_replica:
-            kind: AbsenceKind = "cut_off" if self._evidence.sees_tcp else "unresponsive"
-            yield Absence(self._name, kind, rounds[-1], rounds[-1], None, evidence="campaign")
-
-    def _installs_snapshots(self, around: Place) -> bool:
-        answers = (sent.answered for sent in self._facts.snapshots if sent.follower == self._name and sent.answered)
-        return any(place.time_ns >= around.time_ns - thresholds.CAMPAIGN_NS for place in answers)
-
-    def _is_member(self) -> bool:
-        configuration = self._facts.configuration
-        return configuration is None or any(server.id == self._name for server in configuration.servers)

@@ -1,0 +1,93 @@
+"""Detect servers that keep requesting votes while another server is the leader."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.facts import Absence
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from raft_dissect.cluster.facts import AbsenceKind, ClusterFacts, Leadership, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.values import Place
+
+
+def campaigning(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Iterator[Absence]:
+    """Yield an absence if a server keeps requesting votes because the leader's heartbeats do not reach it."""
+    leader = max(facts.leaders, key=lambda leadership: leadership.term, default=None)
+    if leader is None or leader.leader == name or leader.ended_by != "capture_end":
+        return
+    rounds = _latest_rounds(name, leader, facts)
+    if not rounds or not _is_ongoing(name, rounds[0], rounds[-1], evidence):
+        return
+    first, heartbeats = rounds[0], evidence.raft_from(leader.leader, name)
+    # Only a capture at the leader shows this server's responses. Elsewhere, one lost heartbeat or a restart explains a
+    # few rounds, and a member that was removed asks for votes in the same way.
+    is_at_leader = facts.vantage == leader.leader or heartbeats.last_until(evidence.end.time_ns) is not None
+    if not is_at_leader and (
+        len(rounds) < thresholds.MIN_REFUSALS or not _has_taken_part(name, first, facts, evidence)
+    ):
+        return
+    if _installs_snapshots(name, first, facts):
+        return  # heartbeats wait behind a long transfer
+    if _is_member(name, facts) and not is_ignored(name, leader.leader, first, facts, evidence):
+        # TCP keeps sending only while data is acknowledged. The heartbeats then merely wait behind that data.
+        is_delivered = heartbeats.sustained_from(first.time_ns, thresholds.FOLLOWING_NS) is not None
+        kind: AbsenceKind = "cut_off" if evidence.sees_tcp and not is_delivered else "unresponsive"
+        yield Absence(name, kind, first, first, None, evidence="campaign")
+
+
+def is_ignored(name: ServerName, leader: ServerName, asked: Place, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether a leader responded to this server's vote request, but has since sent heartbeats only to other servers."""
+    sent, asked_ns = evidence.raft_from(leader, name), asked.time_ns
+    has_failed = any(failure.receiver == name and failure.last >= asked for failure in facts.unreached)
+    # A server in a restart loop asks for votes at each start, and is gone again before it gets many heartbeats.
+    has_failed |= any(end.place > asked for link in evidence.links(name) for end in link.connections.ended(asked_ns))
+    is_answered = sent.within(asked_ns, asked_ns + thresholds.TOGETHER_NS) is not None
+    if has_failed or not is_answered or sent.sustained_from(asked_ns, thresholds.FOLLOWING_NS):
+        return False
+    return evidence.raft_from(leader).sustained_from(asked_ns, thresholds.FOLLOWING_NS) is not None
+
+
+def _latest_rounds(name: ServerName, leader: Leadership, facts: ClusterFacts) -> list[Place]:
+    """Return a server's latest unbroken series of vote requests against a leader, oldest first."""
+    rounds: list[Place] = []
+    for election in reversed(facts.elections):
+        is_earlier_series = rounds and rounds[-1].time_ns - election.place.time_ns > thresholds.CAMPAIGN_NS
+        if election.place < leader.first or is_earlier_series:
+            break
+        if election.candidate == name and election.term > leader.term:
+            rounds.append(election.place)
+    return rounds[::-1]
+
+
+def _is_ongoing(name: ServerName, first: Place, last: Place, evidence: Evidence) -> bool:
+    """Whether a series of vote requests lasts until the end of the capture, with no other traffic from the server."""
+    end_ns, sent = evidence.end.time_ns, evidence.raft_from(name)
+    # A process that wakes up asks for votes just before it responds again.
+    if end_ns - last.time_ns > thresholds.CAMPAIGN_NS or end_ns - first.time_ns < thresholds.HUNG_NS:
+        return False
+    was_following = sent.sustained_from(last.time_ns - thresholds.HUNG_NS, thresholds.HUNG_NS) is not None
+    return not was_following and sent.first_from(last.time_ns + thresholds.TOGETHER_NS) is None
+
+
+def _has_taken_part(name: ServerName, until: Place, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether the members are known, or a server did more than request votes."""
+    is_listed = facts.configuration is not None or evidence.is_listed(name)
+    has_led = any(leadership.leader == name for leadership in facts.leaders)
+    is_asked = any(name in election.requests for election in facts.elections)
+    following = evidence.raft_from(name).sustained_from(evidence.since_ns, thresholds.FOLLOWING_NS)
+    return is_listed or has_led or is_asked or (following is not None and following < until)
+
+
+def _installs_snapshots(name: ServerName, around: Place, facts: ClusterFacts) -> bool:
+    answers = (sent.answered for sent in facts.snapshots if sent.follower == name and sent.answered)
+    return any(place.time_ns >= around.time_ns - thresholds.CAMPAIGN_NS for place in answers)
+
+
+def _is_member(name: ServerName, facts: ClusterFacts) -> bool:
+    configuration = facts.configuration
+    return configuration is None or any(server.id == name for server in configuration.servers)
