@@ -21,7 +21,7 @@ def settled(facts: ClusterFacts, last: Leaderless | None, evidence: Evidence | N
     hidden = [gap for gap in facts.leaderless if _observer_was_missing(facts, gap, own) or _is_stall(facts, gap)]
     verdict = None
     if last is not None and last.ended_by == "capture_end":
-        verdict = _no_connected_quorum(facts, last, evidence) or _verdict(facts, last)
+        verdict = _no_connected_quorum(facts, last, evidence) or _verdict(facts, last, evidence)
     if last is not None and verdict is False and last in facts.leaderless and last not in hidden:
         hidden.append(last)
     leaderless = [gap for gap in facts.leaderless if gap not in hidden] if hidden else list(facts.leaderless)
@@ -113,9 +113,12 @@ def _addressed_all(facts: ClusterFacts, gap: Leaderless, evidence: Evidence) -> 
     voters, since_ns = set(quorum(facts, gap.last).voters), gap.first.time_ns + thresholds.TOGETHER_NS
     if any(listener not in voters for _, listener, _ in evidence.contacts):
         return False
-    return any(
-        all(evidence.at_port(other, "sent", name).first_from(since_ns) for other in voters - {name}) for name in voters
-    )
+    tried = {(failure.sender, failure.receiver) for failure in facts.unreached if failure.place.time_ns >= since_ns}
+
+    def has_contacted(name: ServerName, other: ServerName) -> bool:
+        return (name, other) in tried or evidence.at_port(other, "sent", name).first_from(since_ns) is not None
+
+    return any(all(has_contacted(name, other) for other in voters - {name}) for name in voters)
 
 
 def _is_flooded(facts: ClusterFacts, gap: Leaderless) -> bool:
@@ -134,13 +137,21 @@ def _is_flooded(facts: ClusterFacts, gap: Leaderless) -> bool:
     )
 
 
-def _is_witnessed(facts: ClusterFacts, gap: Leaderless) -> bool:
+def _is_witnessed(facts: ClusterFacts, gap: Leaderless, evidence: Evidence | None) -> bool:
     """Whether the capture would show a new leader. A capture at a dead leader shows only refused connections."""
     leader = facts.leader_at(gap.first)
     down = {absence.server for absence in facts.absences if absence.kind == "down" and absence.ended is None}
     since_ns = gap.first.time_ns + thresholds.FOLLOWING_NS
-    is_active = any(server.last_seen and server.last_seen.time_ns > since_ns for server in facts.servers)
+    active = [server.name for server in facts.servers if server.last_seen and server.last_seen.time_ns > since_ns]
+    is_active = any(evidence is None or _reaches_a_peer(name, since_ns, facts, evidence) for name in active)
     return leader is None or leader.leader not in down or is_active or not _was_captured_at(leader.leader, facts)
+
+
+def _reaches_a_peer(name: ServerName, since_ns: int, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether a server sent Raft traffic to a running peer. A switch floods the packets for an unreachable one."""
+    failed = {absence.server for absence in facts.absences if absence.kind in ("down", "gone") and not absence.ended}
+    peers = {link.receiver for link in evidence.links(name) if link.sender == name} - failed
+    return any(evidence.raft_from(name, peer).first_from(since_ns) for peer in peers)
 
 
 def _was_captured_at(name: ServerName, facts: ClusterFacts) -> bool:
@@ -151,7 +162,7 @@ def _was_captured_at(name: ServerName, facts: ClusterFacts) -> bool:
     )
 
 
-def _verdict(facts: ClusterFacts, gap: Leaderless) -> bool | None:
+def _verdict(facts: ClusterFacts, gap: Leaderless, evidence: Evidence | None) -> bool | None:
     """Decide whether the cluster is leaderless at the end of a period.
 
     Return True if no leader is possible, False if the capture cannot show whether there is one, and None if the
@@ -161,7 +172,7 @@ def _verdict(facts: ClusterFacts, gap: Leaderless) -> bool | None:
     is_blind = _observer_was_missing(facts, gap, _absences_of_observers(facts))
     if is_blind or not facts.confirmed or _is_flooded(facts, gap):
         return False
-    if not members.all_vote and not _is_witnessed(facts, gap):
+    if not (members.all_vote and members.lacking) and not _is_witnessed(facts, gap, evidence):
         return False
     kinds = {absence.kind for absence in members.missing}
     if members.surplus_voters >= 0:
