@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.servers.addresses import with_unroutable_address
 from raft_dissect.cluster.state.addressing import address_changes
-from raft_dissect.cluster.state.moves import moves, reachable_addresses
+from raft_dissect.cluster.state.moves import is_tried, moves, reachable_addresses
 from raft_dissect.cluster.thresholds import RECONNECT_NS
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import capital, server
@@ -41,7 +41,7 @@ def moved(facts: ClusterFacts) -> Iterator[Finding]:
     latest = max(facts.leaders, key=attrgetter("term"), default=None)
     for found, lost in moves(facts):
         names = (lost.receiver, found.name) if facts.estimated else (found.name, lost.receiver)
-        others = (each for each in reversed(reachable_addresses(found)) if each != lost.address)
+        others = (each for each in reversed(reachable_addresses(found)) if not is_tried(each, lost))
         address = next(others, str(found.host))
         verb = "is now" if found.name == lost.receiver else "seems to have moved: it is"
         outcome = "connections are refused" if lost.kind == "refused" else "nothing responds"

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.quorum import quorum
+from raft_dissect.cluster.thresholds import MIN_REFUSALS
 from raft_dissect.events.certain import CertainEvent
 from raft_dissect.events.kinds import VoterCount
 from raft_dissect.util.addresses import split
@@ -190,7 +191,11 @@ def _lasts(absence: Absence, horizon: Horizon, facts: ClusterFacts) -> bool:
 
 
 def _may_be_packet_loss(absence: Absence, facts: ClusterFacts) -> bool:
-    """Whether packets are being lost elsewhere, which may turn out to explain a server's silence."""
+    """Whether random packet loss may turn out to explain a server's silence."""
+    if absence.kind == "cut_off":
+        # After a long backoff, seconds pass between retransmissions, and two lost ones prove nothing.
+        own = [failure for failure in facts.unreached if absence.server in (failure.sender, failure.receiver)]
+        return bool(own) and sum(failure.times for failure in own) <= MIN_REFUSALS
     lost = (
         failure
         for failure in facts.unreached

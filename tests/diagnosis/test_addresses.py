@@ -70,3 +70,15 @@ def test_neighbour_discovery_ties_ipv6_addresses_to_mac_addresses():
         engine.feed(Packet(time_ns=number, frame=number, link_type=1, data=frame, original_length=len(frame)))
     claims = engine.observations.hardware.claims["fd00::2"]
     assert [claim[1:] for claim in claims] == [("02:00:00:00:00:03", True), ("02:00:00:00:00:aa", False)]
+
+
+def test_a_moved_server_is_shown_at_its_new_address_when_only_arp_requests_fail(tmp_path):
+    _, capture = view("5118", "at2.process+wire.late", tmp_path)
+    assert "is now at 10.77.0.103," in findings(capture)["server_moved"]["text"]
+
+
+def test_a_server_behind_its_own_firewall_is_one_cluster_and_blames_no_peer(tmp_path):
+    """10.77.0.3 rejects all incoming packets, including the ACKs for what it sends."""
+    _, capture = view("5243", "at3.wire.late", tmp_path)
+    assert "clusters" not in json.loads(run("health", "--json", str(capture)).out)
+    assert "lost_one_way" not in findings(capture)

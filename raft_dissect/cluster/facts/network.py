@@ -113,6 +113,8 @@ class Unreached(NamedTuple):
     """When the receiver's host resumed sending after an `unacknowledged` period, or a new member took its address."""
     elsewhere: bool = False
     """Whether the receiver had already advertised a different listening address."""
+    previous: Place | None = None
+    """The latest reported attempt before `last`; None if there was none."""
 
 
 class Traffic(NamedTuple):

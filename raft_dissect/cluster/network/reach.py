@@ -125,7 +125,8 @@ class Reachability:
             size = old.size if old.size == 0 else new.size
             # An abandoned attempt is reported late, after newer ones.
             joined = new._replace(times=times, place=min(old.place, new.place), last=max(old.last, new.last))
-            joined = joined._replace(alive=old.alive or new.alive, heard=old.heard, size=size)
+            previous = old.last if old.last < new.last else old.previous
+            joined = joined._replace(alive=old.alive or new.alive, heard=old.heard, size=size, previous=previous)
             kept[kept.index(old)] = joined
         if len(self._found) > _MAX_PAIRS:
             del self._found[next(iter(self._found))]

@@ -103,7 +103,8 @@ def _gone(outage: Outage, evidence: Evidence) -> Iterator[Absence]:
     # A candidate behind a firewall is also silent for seconds. Only the link's recovery distinguishes that from an
     # outage of the server.
     is_pause = gap.until is not None and gap.until.time_ns - first.time_ns < thresholds.CAMPAIGN_NS
-    if is_pause and (gap.since is None or outage.ended is None):
+    # An idle host sends only keep-alives, so a pause counts only if it interrupted Raft traffic.
+    if is_pause and (outage.ended is None or not _was_sending(name, gap.since, evidence)):
         return
     is_unknown_host = gap.since is None and not evidence.links(name) and not evidence.is_listed(name)
     if is_unknown_host and all(failure.times == 1 and failure.kind == "unanswered" for failure in outage.failures):
@@ -112,6 +113,11 @@ def _gone(outage: Outage, evidence: Evidence) -> Iterator[Absence]:
     replaced = next((failure.back for failure in outage.failures if failure.back and not failure.ended), None)
     begun = gap.since if gap.since is not None and just_before else first
     yield Absence(name, "gone", first, begun, gap.until or replaced, outage.ended, "unacknowledged")
+
+
+def _was_sending(name: ServerName, until: Place | None, evidence: Evidence) -> bool:
+    last = until and evidence.raft_from(name).last_until(until.time_ns)
+    return until is not None and last is not None and until.time_ns - last.time_ns <= thresholds.FOLLOWING_NS
 
 
 def _is_explained(absence: Absence, outages: Iterable[Outage], evidence: Evidence) -> bool:

@@ -93,7 +93,7 @@ def _broke_connections(name: ServerName, change: Place, failures: Sequence[Unrea
     is_sudden = any(0 <= failure.place.time_ns - time_ns <= thresholds.CAMPAIGN_NS for failure in failures)
     closed = (end for link in evidence.links(name) for end in link.connections.ended(time_ns))
     has_exited = any(0 <= time_ns - end.place.time_ns <= thresholds.FOLLOWING_NS for end in closed)
-    was_working = evidence.raft_from(name).within(time_ns - thresholds.TOGETHER_NS, time_ns) is not None
+    was_working = evidence.raft_from(name).within(time_ns - thresholds.FOLLOWING_NS, time_ns) is not None
     return is_sudden and was_working and not has_exited
 
 

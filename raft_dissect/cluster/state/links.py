@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from raft_dissect.values.observations import Loss
 
 _FAILURES = ("unanswered", "unacknowledged", "unresolved", "unreachable", "rejected")
-_MAX_DOUBLINGS = 16
 _SUSTAINED_NS = 1_500_000_000
 """A TCP sender stalls within a second if it gets no ACKs, so sending new data for longer proves delivery."""
 
@@ -109,7 +108,9 @@ def _recovery(failures: Sequence[Unreached], evidence: Evidence) -> Place | None
     last = max(failures, key=lambda failure: failure.last)
     sender, receiver, after_ns = last.sender, last.receiver, last.last.time_ns + 1
     proofs = [failure.ended or failure.back for failure in failures if failure.last == last.last]
-    proofs += [failure.ended for failure in failures if failure.ended is not None and failure.ended.time_ns >= after_ns]
+    # The kernel reports a host as unreachable seconds after the attempt began, when the link may already work again.
+    since_ns = after_ns - thresholds.BLOCKED_NS * (last.kind == "unreachable")
+    proofs += [max(each.ended, last.last) for each in failures if each.ended and each.ended.time_ns >= since_ns]
     if not _are_large(failures):
         answered = evidence.at_port(receiver, "accepted", sender) | evidence.at_port(receiver, "refused", sender)
         proofs.append(answered.first_from(after_ns))
@@ -133,7 +134,8 @@ def _is_up(outage: Outage, evidence: Evidence) -> bool:
         failure.kind == "rejected" or (failure.kind == "unresolved" and failure.alive) for failure in outage.failures
     ):
         return True
-    if outage.receiver == evidence.vantage and outage.last > outage.first:
+    is_unresolved = any(failure.kind == "unresolved" for failure in outage.failures)
+    if outage.receiver == evidence.vantage and outage.last > outage.first and not is_unresolved:
         return True  # the capture runs on the receiver's host
     packets = evidence.packets(outage.receiver)
     failed_ns = max(_last_failure_ns(failure, evidence.end) for failure in outage.failures)
@@ -155,13 +157,14 @@ def _is_recovery(seen: Place, outage: Outage) -> bool:
 
 
 def _last_failure_ns(failure: Unreached, end: Place) -> int:
-    """Return the time of the last attempt known to have failed. TCP doubles its timeout after each retransmission."""
+    """Return the time of the last attempt known to have failed."""
     verdict = failure.ended or end
     if failure.kind != "unresolved" and verdict.time_ns - failure.last.time_ns >= thresholds.IN_FLIGHT_NS:
         return failure.last.time_ns
-    pauses = min(failure.times, _MAX_DOUBLINGS) - 1
-    share = (2 ** (pauses - 1) - 1) / (2**pauses - 1) if failure.kind == "unacknowledged" and pauses > 0 else 0.5
-    return failure.place.time_ns + round(share * (failure.last.time_ns - failure.place.time_ns))
+    if failure.kind == "unacknowledged":
+        return (failure.previous or failure.place).time_ns
+    # Early SYNs and ARP requests are not reported one by one, and the interval between attempts at most doubles.
+    return (failure.place.time_ns + failure.last.time_ns) // 2
 
 
 def blocked_links(
@@ -174,10 +177,8 @@ def blocked_links(
         until = outage.ended or evidence.end
         rejected = next((failure for failure in outage.failures if failure.kind == "rejected"), None)
         is_brief = until.time_ns - outage.first.time_ns < _least_ns(outage, found)
-        # One late retransmission that is then acknowledged may have waited for the receiver's window.
-        is_brief |= (
-            outage.ended is not None and sum(failure.times for failure in outage.failures) < thresholds.MIN_REFUSALS
-        )
+        # Random loss, or a wait for the receiver's window, explains two failed attempts.
+        is_brief |= outage.ended is not None and _failed_attempts(outage) < thresholds.MIN_REFUSALS
         if not outage.is_up or not evidence.sees_tcp or (rejected is None and outage.receiver in stuck):
             continue
         if rejected is None and (is_brief or is_lossy(losses, {outage.sender, outage.receiver}, outage.first, until)):
@@ -200,6 +201,11 @@ def blocked_links(
             by=rejected.by if rejected else None,
             raft_flows=raft_flows,
         )
+
+
+def _failed_attempts(outage: Outage) -> int:
+    """Count the attempts, except for each last retransmission that was acknowledged."""
+    return sum(failure.times - (failure.ended is not None) for failure in outage.failures)
 
 
 def _least_ns(outage: Outage, others: Iterable[Outage]) -> int:

@@ -41,6 +41,11 @@ def reachable_addresses(server: ServerFact) -> list[str]:
     return [address for address in server.addresses if is_place(address)]
 
 
+def is_tried(address: str, lost: Unreached) -> bool:
+    """Whether failed attempts were directed at a listening address. An ARP request names only the host."""
+    return lost.address in (address, split(address)[0])
+
+
 def _sought(facts: ClusterFacts) -> Iterator[Unreached]:
     """Return the latest failure for each address that a leader cannot reach, or that a server is known to have left."""
     leaders = {leadership.leader for leadership in facts.leaders}
@@ -67,7 +72,8 @@ def _campaigns_elsewhere(facts: ClusterFacts, server: ServerFact, lost: Unreache
         return not server.addresses and is_successor and not leads and server.first_seen <= lost.last
     during = range(lost.place.time_ns + JUST_NOW_NS, lost.last.time_ns)
     asks = (election.place.time_ns for election in facts.elections if election.candidate == server.name)
-    return server.addresses[-1:] == (lost.address,) and any(time_ns in during for time_ns in asks)
+    is_its_address = any(is_tried(address, lost) for address in server.addresses[-1:])
+    return is_its_address and any(time_ns in during for time_ns in asks)
 
 
 def _is_the_moved_server(facts: ClusterFacts, server: ServerFact, lost: Unreached) -> bool:
@@ -79,7 +85,7 @@ def _is_the_moved_server(facts: ClusterFacts, server: ServerFact, lost: Unreache
         is_duplicate = any(duplicate.server == server.name for duplicate in facts.two_hosts)
         return lost.elsewhere and addresses[-1] != lost.address and not is_duplicate
     is_served = any(pair.follower == server.name for pair in facts.replication)
-    is_tried = any(failure.receiver == server.name for failure in facts.unreached)
+    is_sought = any(failure.receiver == server.name for failure in facts.unreached)
     asks = any(election.candidate == server.name for election in facts.elections)
     is_leader = any(leadership.leader == server.name for leadership in facts.leaders)
-    return facts.last_seen(lost.receiver) is None and asks and not (is_served or is_tried or is_leader)
+    return facts.last_seen(lost.receiver) is None and asks and not (is_served or is_sought or is_leader)
