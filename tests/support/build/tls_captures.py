@@ -84,6 +84,15 @@ class Sealing(NamedTuple):
 AS_USUAL = Sealing()
 
 
+class _Record(NamedTuple):
+    """The encrypted form of one plaintext segment."""
+
+    plain: range
+    """The sequence numbers of the plaintext."""
+    sequence: int
+    data: bytes
+
+
 class _Sealed:
     """A connection of the plaintext capture, and the positions of its streams."""
 
@@ -93,12 +102,14 @@ class _Sealed:
         self.sealing = sealing
         self.next = [first.sequence, 7_000_000]
         self.is_begun = False
+        self.records: tuple[list[_Record], list[_Record]] = [], []
 
 
 def sealed(packets: Iterable[Packet], key_log: Path | None, *sealings: Sealing) -> list[Packet]:
-    """Encrypt each connection of a capture that has no loss or reordering.
+    """Encrypt each connection of a capture that has no gaps or reordering.
 
-    The connections use the `sealings` in rotation. Each handshake comes just before the connection's first data.
+    The connections use the `sealings` in rotation. Each handshake comes just before the connection's first data. A
+    retransmission repeats the ciphertext of the segments that it overlaps.
     """
     return list(_Sealer(key_log, sealings or (AS_USUAL,)).seal(packets))
 
@@ -130,8 +141,23 @@ class _Sealer:
         if segment.data:
             if not connection.is_begun:
                 yield from self._begin(connection, time_ns)
-            data = connection.exchange.write(side, segment.data)
+            records, plain = connection.records[side], range(segment.sequence, segment.sequence + len(segment.data))
+            repeated = max(records[-1].plain.stop - plain.start, 0) if records else 0
+            if repeated:
+                yield from self._retransmitted(connection, side, plain, time_ns)
+            if repeated >= len(plain):
+                return
+            data = connection.exchange.write(side, segment.data[repeated:])
+            records.append(_Record(plain[repeated:], connection.next[side], data))
         yield from self._sent(connection, side, data, segment.flags & (SYN | ACK | FIN | RST), time_ns)
+
+    def _retransmitted(self, connection: _Sealed, side: int, plain: range, time_ns: int) -> Iterator[Packet]:
+        following = connection.next[side]
+        for record in connection.records[side]:
+            if record.plain.start < plain.stop and plain.start < record.plain.stop:
+                connection.next[side] = record.sequence
+                yield from self._sent(connection, side, record.data, ACK, time_ns)
+        connection.next[side] = following
 
     def _begin(self, connection: _Sealed, time_ns: int) -> Iterator[Packet]:
         connection.is_begun = True
