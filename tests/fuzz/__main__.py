@@ -90,6 +90,8 @@ def fuzz(name: str, cpu_seconds: float, folder: Path, *, sanitized: bool) -> tup
     )
     if not row.executions and not interrupted:
         raise SystemExit(f"{name}: the fuzzer did not run, see {log_path}")
+    if "INITED" not in log:
+        print(f"{name}: ended before all seeds had run, so nothing was mutated", flush=True)
     return row, interrupted
 
 
@@ -102,7 +104,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         "python -m tests.fuzz", None, __doc__, formatter_class=argparse.RawTextHelpFormatter
     )
-    parser.add_argument("cpu_seconds", type=float, help="CPU time for all targets together")
+    parser.add_argument("cpu_seconds", type=float, help="CPU time for all targets together, excluding start-up")
     parser.add_argument("targets", nargs="*", help=f"default: all, which are {', '.join(TARGETS)}")
     parser.add_argument("--folder", type=Path, default=ROOT / ".fuzz", help="for corpora and results (default: .fuzz)")
     parser.add_argument("--sanitizers", action="store_true", help="fuzz FOLDER/build, which is compiled if missing")

@@ -48,9 +48,11 @@ def main(name: str, cpu_seconds: float, folder: Path) -> None:
 
     target = TARGETS[name]
     failures = folder / "failures" / name
+    # Instrumenting the imports takes several seconds, which would use up a short run.
+    deadline = time.process_time() + cpu_seconds
 
     def test_one_input(data: bytes) -> None:
-        if time.process_time() >= cpu_seconds:
+        if time.process_time() >= deadline:
             os.kill(os.getpid(), signal.SIGTERM)  # libFuzzer prints its statistics and exits
         signal.setitimer(signal.ITIMER_PROF, _INPUT_CPU_SECONDS)
         try:
