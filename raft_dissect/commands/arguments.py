@@ -94,8 +94,11 @@ def add_command(
     return command
 
 
-def add_reading(command: argparse.ArgumentParser) -> None:
-    """Add the options that control decoding, the time zone and server names."""
+def add_reading(command: argparse.ArgumentParser, *, decrypts: bool = True) -> None:
+    """Add the options that control decoding, the time zone and server names.
+
+    Without `decrypts`, `--tls-keys` is hidden but still parsed, so that the command can explain why it is refused.
+    """
     command.add_argument(
         "--port",
         action="extend",
@@ -113,7 +116,9 @@ def add_reading(command: argparse.ArgumentParser) -> None:
         "--tls-keys",
         metavar="FILE",
         help="decrypt TLS with this key log (SSLKEYLOGFILE); requires tshark. Keys embedded in a pcapng file are used "
-        "automatically",
+        "automatically"
+        if decrypts
+        else argparse.SUPPRESS,
     )
     command.add_argument(
         "--tz",

@@ -25,8 +25,8 @@ def summaries_of(parser: argparse.ArgumentParser) -> Mapping[str, str]:
 
 
 def options_of(parser: argparse.ArgumentParser) -> Sequence[argparse.Action]:
-    """Return a command's options."""
-    return [action for action in parser._actions if action.option_strings]
+    """Return the options that a command's help lists."""
+    return [action for action in parser._actions if action.option_strings and action.help != argparse.SUPPRESS]
 
 
 def arguments_of(parser: argparse.ArgumentParser) -> Sequence[argparse.Action]:

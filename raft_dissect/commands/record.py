@@ -44,7 +44,7 @@ def add(commands: Commands) -> None:
     command.add_argument(
         "--clients", action="store_true", help="also capture the SQL statements of the server's clients"
     )
-    add_reading(command)
+    add_reading(command, decrypts=False)
     command.add_argument(
         "--metrics",
         type=metrics_address,

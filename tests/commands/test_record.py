@@ -45,6 +45,13 @@ def test_wrong_options_are_refused(arguments: str, complaint: str) -> None:
     assert complaint in done.err
 
 
+def test_a_refused_option_is_not_offered() -> None:
+    assert "--tls-keys" not in run("record", "--help").out
+    offered = [line for line in run("completion", "fish").lines if "tls-keys" in line]
+    assert offered
+    assert not any("record" in line for line in offered)
+
+
 @pytest.mark.parametrize("action", ["list", "dump"])
 def test_a_directory_without_a_recording_is_an_error(action: str, tmp_path: Path) -> None:
     done = run("record", action, "--dir", str(tmp_path))
