@@ -59,6 +59,9 @@ class ProgramParser(argparse.ArgumentParser):
 
         return super().format_help() + commands_text(summaries_of(self), _help_width()) + examples_text("")
 
+    def error(self, message: str) -> NoReturn:
+        super().error(f"{message}; see `{self.prog} --help`")
+
 
 class Version(argparse.Action):
     """Prints the version, and whether the hot path is compiled."""

@@ -25,6 +25,12 @@ def test_every_command_is_listed_once_under_a_task() -> None:
     assert "diagnose a cluster:\n  health " in text
 
 
+def test_a_missing_command_points_to_the_help() -> None:
+    done = run()
+    assert done.code == 2
+    assert "`raft-dissect --help`" in done.err
+
+
 def test_an_unknown_command_lists_the_choices() -> None:
     done = run("repot")
     assert done.code == 2
