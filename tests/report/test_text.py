@@ -312,6 +312,10 @@ def test_long_names_in_a_pair_keep_their_ends() -> None:
         assert min(len(one), len(other)) > 5
 
 
+def test_a_command_is_not_split_across_lines() -> None:
+    assert wrapped("Check the path with `ping -M do HOST`.", 30, "", "") == ["Check the path with", "`ping -M do HOST`."]
+
+
 def test_wide_characters_count_as_two_columns() -> None:
     host = "\u6771\u4eac"
     _, *lines = table(["host", "role"], [[host, "voter"], ["ab", "voter"]], Style())

@@ -6,15 +6,15 @@ import re
 import textwrap
 from typing import TYPE_CHECKING
 
+from raft_dissect.report.text.terminal import wrap_around_code
+
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from raft_dissect.diagnosis.topics import Topic
     from raft_dissect.report.text.terminal import Style
 
-_CODE = re.compile(r"`[^`]+`")
 _LINK = re.compile(r"\[([^\]]+)\]\([^)]+\)")
-_NO_BREAK = "\N{NO-BREAK SPACE}"
 
 
 def definition_text(name: str, category: str, meaning: str, style: Style, width: int) -> Iterator[str]:
@@ -43,17 +43,12 @@ def index_text(heading: str, meanings: Mapping[str, str], style: Style, width: i
 
 
 def _paragraph(markdown: str, width: int, label: str) -> list[str]:
-    """Wrap text after a label. Code that fits on one line is never split, so that it can be copied."""
-
-    def unbroken(code: re.Match[str]) -> str:
-        return code[0].replace(" ", _NO_BREAK) if len(label) + len(code[0]) < width else code[0]
-
-    lines = textwrap.wrap(
-        _CODE.sub(unbroken, _LINK.sub(r"\1", markdown)),
+    """Wrap text after a label, and reduce its links to their text."""
+    wrapper = textwrap.TextWrapper(
         width,
         initial_indent=label,
         subsequent_indent=" " * len(label),
         break_long_words=False,
         break_on_hyphens=False,
     )
-    return [line.replace(_NO_BREAK, " ") for line in lines]
+    return wrap_around_code(wrapper, _LINK.sub(r"\1", markdown))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import textwrap
 from typing import TYPE_CHECKING
 
@@ -19,6 +20,8 @@ _DEFAULT_WIDTH = 80
 """Line width if the output is not a terminal."""
 _NARROWEST = 4
 """Minimum width of a truncated column."""
+_CODE_SPAN = re.compile(r"`[^`]+`")
+_NO_BREAK = "\N{NO-BREAK SPACE}"
 _POINTER = " > "
 _MIN_PAIR = 11
 """Minimum width of a column of `sender > receiver` pairs."""
@@ -85,7 +88,17 @@ def wrapped(text: str, width: int | None, indent: str = "  ", hanging: str | Non
         subsequent_indent=indent + "  " if hanging is None else hanging,
         break_on_hyphens=False,
     )
-    return wrapper.wrap(text)
+    return wrap_around_code(wrapper, text)
+
+
+def wrap_around_code(wrapper: textwrap.TextWrapper, text: str) -> list[str]:
+    """Wrap a text. Code in backquotes that fits on one line is never split, so that it can be copied."""
+    room = wrapper.width - len(wrapper.subsequent_indent)
+
+    def unbroken(code: re.Match[str]) -> str:
+        return code[0].replace(" ", _NO_BREAK) if len(code[0]) < room else code[0]
+
+    return [line.replace(_NO_BREAK, " ") for line in wrapper.wrap(_CODE_SPAN.sub(unbroken, text))]
 
 
 def _cut_cell(text: str, width: int) -> str:
