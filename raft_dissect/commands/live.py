@@ -85,7 +85,8 @@ def add(commands: Commands) -> None:
     command.add_argument(
         "--clients",
         action="store_true",
-        help="also capture SQL traffic, including its values, for sql, --screen and --metrics; requires --process",
+        help="also read the server process's SQL traffic, including its values, for sql, --screen and --metrics; "
+        "not needed with -i alone",
     )
     command.add_argument(
         "--ring-size", type=byte_size, metavar="SIZE", help="size of the kernel's capture buffer (default: 64M)"

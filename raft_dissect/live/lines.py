@@ -195,5 +195,5 @@ def summary(snapshot: LiveState) -> str:
         parts.append(f"{', '.join(counts)}.")
     if snapshot.clusters and not snapshot.estimated:
         violations = sum(times for (_, verdict), times in snapshot.findings.items() if verdict == "violation")
-        parts.append(f"{counted(violations, 'violation')} of the protocol found.")
+        parts.append(f"{counted(violations, 'protocol violation')}.")
     return " ".join(parts)

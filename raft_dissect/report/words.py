@@ -166,6 +166,6 @@ def about_tls(ports: Sequence[int]) -> str:
     named = ", ".join(map(str, ports[:_MAX_PORTS])) + (" and others" if len(ports) > _MAX_PORTS else "")
     where = f"port {named} carries" if len(ports) == 1 else f"ports {named} carry" if ports else "the traffic is"
     return (
-        f"{where} TLS: decrypt it with --tls-keys FILE, or read the plaintext on a server with live --process auto "
-        "(see raft-dissect explain tls)"
+        f"{where} TLS: decrypt it with --tls-keys FILE, or run `raft-dissect live --process auto` on a server "
+        "(see `raft-dissect explain tls`)"
     )

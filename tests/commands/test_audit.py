@@ -54,7 +54,7 @@ def test_a_violation_shows_its_rule_servers_time_and_both_frames(tmp_path: Path)
     assert re.fullmatch(r"  violation +MON-01 Term decreased", done.lines[1])
     assert "Server 2 sent term 4 after term 5" in words(done)
     assert f"at 22:13:20.009, frames {before}, {after} " in words(done)
-    assert done.lines[-1].startswith("1 violation: ")
+    assert done.lines[-1].startswith("Found 1 violation. ")
 
 
 def test_repeats_are_counted_with_the_last_frame(tmp_path: Path) -> None:
@@ -62,7 +62,7 @@ def test_repeats_are_counted_with_the_last_frame(tmp_path: Path) -> None:
     done = run("audit", file)
     _, before, first, _, last = frames(file, 2)
     assert f"frames {before}, {first}; 3 times, last at 22:13:20.011, frame {last}" in words(done)
-    assert done.lines[-1].startswith("1 violation: ")
+    assert done.lines[-1].startswith("Found 1 violation. ")
 
 
 def test_what_went_wrong_first_is_on_top_and_what_followed_under_it() -> None:
@@ -106,7 +106,7 @@ def test_nothing_found_is_one_line_with_how_much_was_checked() -> None:
     assert (done.code, done.err) == (0, "")
     assert "Findings" not in done.lines
     assert re.fullmatch(
-        rf"Nothing found: \d+ of {len(RULES)} rules evaluated [\d,]+ times in {messages:,} messages\.",
+        rf"Nothing found\. Evaluated \d+ of {len(RULES)} rules on {messages:,} messages \([\d,]+ checks\)\.",
         done.lines[-1],
     )
 
@@ -378,4 +378,4 @@ def test_followed_text_ends_with_what_came_again(tmp_path: Path) -> None:
     assert "violation" in lines[0]
     assert sum("Server 2 sent term 4" in line for line in lines) == 1
     assert "occurred 3 times" in " ".join(" ".join(lines).split())
-    assert lines[-1].startswith("1 violation: ")
+    assert lines[-1].startswith("Found 1 violation. ")

@@ -57,8 +57,8 @@ def test_a_storm_is_shown_in_full_at_first_and_then_as_counts() -> None:
     assert reader.lines[0] == "12:00:00.000  server 1 is leader in term 1 (frame 1)"
     counts = [line for line in reader.lines if "more events in" in line]
     assert len(reader.lines) - len(counts) == 4 * 20
-    assert (
-        counts[1] == "12:02:40.000  120 more events in the last minute: 60 leader, 60 leader_ended (frames 200 to 319)"
+    assert counts[1] == (
+        "12:02:40.000  120 more events in the last minute: 60 `leader`, 60 `leader_ended` (frames 200 to 319)"
     )
     assert "1,200 more events in the last 10 minutes" in counts[-1]
     assert len(counts) == 10 + 4

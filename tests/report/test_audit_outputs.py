@@ -163,7 +163,7 @@ def test_rules_are_listed_by_outcome() -> None:
 def test_an_unevaluated_rule_does_not_look_like_one_that_held() -> None:
     printed = lines(audited(tallies=(tally(TERM), tally(COMMIT, 3))))
     assert "    no applicable messages in the capture: MON-01" in printed
-    assert printed[-1] == "Nothing found: 1 of 2 rules evaluated 3 times in 500 messages."
+    assert printed[-1] == "Nothing found. Evaluated 1 of 2 rules on 500 messages (3 checks)."
 
 
 def test_frames_of_several_files_have_the_number_of_their_file() -> None:

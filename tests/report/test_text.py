@@ -313,7 +313,10 @@ def test_long_names_in_a_pair_keep_their_ends() -> None:
 
 
 def test_a_command_is_not_split_across_lines() -> None:
-    assert wrapped("Check the path with `ping -M do HOST`.", 30, "", "") == ["Check the path with", "`ping -M do HOST`."]
+    assert wrapped("Check the path with `ping -M do HOST`.", 30, "", "") == [
+        "Check the path with",
+        "`ping -M do HOST`.",
+    ]
 
 
 def test_wide_characters_count_as_two_columns() -> None:

@@ -222,14 +222,14 @@ def _conclusion(verdicts: Verdicts) -> str:
     times = sum(map(evaluations, evaluated))
     clusters = f" of {counted(verdicts.clusters, 'cluster')}" if verdicts.clusters != 1 else ""
     checked = (
-        f"{len(evaluated):,} of {counted(len(tallies), 'rule')} evaluated {counted(times, 'time')} "
-        f"in {counted(verdicts.messages, 'message')}{clusters}"
+        f"Evaluated {len(evaluated):,} of {counted(len(tallies), 'rule')} "
+        f"on {counted(verdicts.messages, 'message')}{clusters} ({counted(times, 'check')})"
     )
     found: dict[Level, int] = dict.fromkeys(LEVELS, 0)
     for finding in verdicts.findings:
         found[level(finding)] += 1
     del found["chat"]
     if not any(found.values()):
-        return f"Nothing found: {checked}."
+        return f"Nothing found. {checked}."
     texts = ", ".join(counted(count, level_) for level_, count in found.items() if count)
-    return f"{texts}: {checked}."
+    return f"Found {texts}. {checked}."

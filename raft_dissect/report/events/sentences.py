@@ -26,16 +26,19 @@ if TYPE_CHECKING:
     from raft_dissect.wire import ConfigurationServer
 
 _SERVERS = ("server", "sender", "receiver", "leader", "follower", "candidate", "target", "by", "of")
+_REASONS = words.REASONS | {"unknown": "reason unknown"}
+"""Unlike a table, a sentence has no heading that says what is unknown."""
 _WORDS: dict[str, Mapping[Any, str]] = {
-    "election_cause": words.ELECTION_CAUSES,
+    "election_cause": words.ELECTION_CAUSES | {"unknown": "cause unknown"},
     "ended_by": words.LEADER_ENDS,
     "pre_vote": {True: "pre-vote", False: "vote"},
-    "reason": words.REASONS,
-    "request": words.REJECTIONS,
+    "reason": _REASONS,
+    "request": words.REJECTIONS
+    | {"request_vote": "a vote request", "pre_vote": "a pre-vote request", "install_snapshot": "a snapshot"},
     "round": {True: "pre-vote", False: "election"},
     "snapshot_outcome": words.SNAPSHOT_OUTCOMES,
-    "term_cause": words.TERM_CAUSES,
-    "transfer_reason": words.TRANSFER_REASONS,
+    "term_cause": words.TERM_CAUSES | {"unknown": "cause unknown"},
+    "transfer_reason": words.TRANSFER_REASONS | {"unknown": "reason unknown"},
 }
 
 
@@ -90,4 +93,4 @@ class Sentences:
 
     def _refusals(self, refusals: Iterable[Refusal]) -> str:
         reasons = {refusal.voter: refusal.reason for refusal in refusals}
-        return "".join(f"; {self._server(voter)}: {words.REASONS[reason]}" for voter, reason in reasons.items())
+        return "".join(f"; {self._server(voter)}: {_REASONS[reason]}" for voter, reason in reasons.items())

@@ -74,7 +74,7 @@ class EventText:
         when = "the last minute" if found.minutes == 1 else f"the last {found.minutes} minutes"
         most = found.kinds.most_common(_MAX_KINDS)
         others = found.kinds.total() - sum(times for _, times in most)
-        kinds = [f"{times:,} {kind}" for kind, times in most] + [f"{others:,} others"] * bool(others)
+        kinds = [f"{times:,} `{kind}`" for kind, times in most] + [f"{others:,} others"] * bool(others)
         frames = f"frames {self._page.frame(found.first)} to {self._page.frame(found.last)}"
         return f"{found.kinds.total():,} more events in {when}: {', '.join(kinds)} ({frames})"
 

@@ -11,7 +11,7 @@ from raft_dissect.report.text.page import Page
 from raft_dissect.report.text.section_text import section_lines
 from raft_dissect.report.text.status import status
 from raft_dissect.report.text.terminal import SEVERITY_COLOURS, Style, wrapped
-from raft_dissect.report.words import SKIPPED, about_wrappers, other_connections
+from raft_dissect.report.words import SKIPPED, about_tls, about_wrappers, other_connections
 from raft_dissect.results.condition import conditions
 from raft_dissect.results.model import MAX_DIAGNOSTICS
 from raft_dissect.util.units import counted, duration, size
@@ -165,11 +165,13 @@ def _capture(facts: CaptureFacts, clock: Clock) -> Iterator[str]:
     if facts.first_ns is not None and facts.last_ns is not None:
         seconds = (facts.last_ns - facts.first_ns) / 1e9
         yield f"{duration(seconds)} from {clock.day(facts.first_ns)}"
-    also = other_connections(facts.other_streams, facts.tls_ports)
+    also = other_connections(facts.other_streams)
     if facts.raft_streams:
         yield f"{counted(facts.raft_streams, 'Raft connection')}, {counted(facts.messages, 'message')}{also}"
     else:
-        yield f"No Raft traffic found{' in plaintext' if facts.tls_ports else ''}{also}."
+        yield f"No Raft traffic found{' in plaintext' if facts.tls_ports else ''}{also}"
+    if facts.tls_ports and facts.other_streams.get("tls"):
+        yield about_tls(facts.tls_ports)
     if facts.other_streams.get("dqlite_client"):
         yield "`raft-dissect sql` shows the clients' statements and their latency"
     yield from _missing(facts, clock)
