@@ -1,6 +1,6 @@
 """Make the pictures of docs/live.md: the full-screen view over real captures, drawn by Textual and Chromium.
 
-It needs what `screenshots.py` needs, and Textual, which the extra `test` brings.
+Has the same requirements as `screenshots.py`, plus Textual from the extra `test`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from screenshots import IMAGES, LARGEST, ROOT, WIDTH, open_browser
+from screenshots import ROOT, WIDTH, open_browser, save
 
 from raft_dissect.capture import open_capture
 from raft_dissect.capture.interfaces import SourceStatistics
@@ -92,11 +92,7 @@ def main() -> int:
     try:
         with tempfile.TemporaryDirectory() as folder:
             for name, shot in SHOTS.items():
-                picture = shoot(driver, asyncio.run(draw(shot)), Path(folder))
-                if len(picture) > LARGEST:
-                    sys.exit(f"{name}: {len(picture):,} bytes are too many")
-                (IMAGES / f"{name}.png").write_bytes(picture)
-                print(f"docs/images/{name}.png: {len(picture):,} bytes")
+                save(name, shoot(driver, asyncio.run(draw(shot)), Path(folder)))
     finally:
         driver.quit()
     return 0

@@ -1,6 +1,6 @@
 """Make the pictures of the HTML report: pages of real captures in Chromium, 1280 pixels wide.
 
-It needs the packages `chromium` and `chromium-driver` of Debian, and Selenium, which the extra `test` brings.
+Requires Debian's packages `chromium` and `chromium-driver`, and Selenium from the extra `test`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ ROOT = Path(__file__).resolve().parent.parent
 IMAGES = ROOT / "docs" / "images"
 WIDTH = 1280
 LARGEST = 300_000
-"""Bytes of a picture."""
+"""Maximum size of a picture, in bytes."""
 SHOTS = {
     "timeline": ("tests/data/situations/lxd-leader-killed.pcapng.xz", "timeline", "timeline", "light"),
     "killed-leaders": ("pcaps/s2-cowsql-0.22.1.pcap", "", "timeline", "light"),
@@ -27,7 +27,7 @@ SHOTS = {
 
 
 def open_browser() -> Any:
-    """Chromium without a window; ends the program when it is not there."""
+    """Start headless Chromium, or exit if it is not installed."""
     from selenium import webdriver
 
     chromium, chromedriver = shutil.which("chromium"), shutil.which("chromedriver")
@@ -38,14 +38,14 @@ def open_browser() -> Any:
     for argument in ("--headless=new", "--disable-dev-shm-usage", "--hide-scrollbars", "--force-device-scale-factor=1"):
         options.add_argument(argument)
     if os.geteuid() == 0:
-        options.add_argument("--no-sandbox")  # in a container there is often nobody but root
+        options.add_argument("--no-sandbox")  # Chromium's sandbox refuses to run as root
     driver = webdriver.Chrome(options=options, service=webdriver.ChromeService(chromedriver))
     driver.set_window_size(WIDTH, 1000)
     return driver
 
 
 def shoot(driver: Any, page: Path, first: str, last: str, colours: str) -> bytes:
-    """A page from the beginning of a section to the end of another, as PNG."""
+    """Return a PNG of the page, from the top of section `first` to the bottom of section `last`."""
     scheme = {"name": "prefers-color-scheme", "value": colours}
     driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"media": "screen", "features": [scheme]})
     driver.get(page.as_uri())
@@ -55,6 +55,14 @@ def shoot(driver: Any, page: Path, first: str, last: str, colours: str) -> bytes
     clip = {"x": 0, "y": top, "width": WIDTH, "height": bottom - top, "scale": 1}
     answer = driver.execute_cdp_cmd("Page.captureScreenshot", {"clip": clip, "captureBeyondViewport": True})
     return base64.b64decode(answer["data"])
+
+
+def save(name: str, picture: bytes) -> None:
+    """Write a picture to docs/images/, or exit if it is too large."""
+    if len(picture) > LARGEST:
+        sys.exit(f"{name}: {len(picture):,} bytes exceed the limit of {LARGEST:,}")
+    (IMAGES / f"{name}.png").write_bytes(picture)
+    print(f"docs/images/{name}.png: {len(picture):,} bytes")
 
 
 def main() -> int:
@@ -68,11 +76,7 @@ def main() -> int:
                 command = [sys.executable, "-m", "raft_dissect", "report", "--html", str(page), capture]
                 environment = {**os.environ, "PYTHONPATH": str(ROOT)}
                 subprocess.run(command, cwd=ROOT, env=environment, stdout=subprocess.DEVNULL, check=True)
-                picture = shoot(driver, page, first, last, colours)
-                if len(picture) > LARGEST:
-                    sys.exit(f"{name}: {len(picture):,} bytes are too many")
-                (IMAGES / f"{name}.png").write_bytes(picture)
-                print(f"docs/images/{name}.png: {len(picture):,} bytes")
+                save(name, shoot(driver, page, first, last, colours))
     finally:
         driver.quit()
     return 0

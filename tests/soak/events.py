@@ -9,24 +9,22 @@ output and the logs are kept.
 
 from __future__ import annotations
 
-import argparse
 import json
 import random
 import shutil
 import socket
-import sys
 import tempfile
 import time
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from tests.soak.seeds import play_seeds
 from tests.support.drive.live_process import Live
 from tests.support.rig import Cluster, DqliteCluster, ServerError
 from tests.support.rig.dqlite_client import DqliteError
 from tests.support.rig.live_truth import SECOND, is_settled
 from tests.support.rig.live_watching import differences, shared_folder, watched
-from tests.support.rig.needs import missing
 from tests.support.rig.rig import PORT
 
 if TYPE_CHECKING:
@@ -261,21 +259,5 @@ def keep(seed: int, seen: Watched, story: Story, live: Live, found: Iterable[str
     print(f"kept in {folder}", *found, sep="\n", flush=True)
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--minutes", type=float, default=10)
-    parser.add_argument("--seed", type=int, default=1)
-    options = parser.parse_args()
-    if missing():
-        sys.exit(missing())
-    end = time.monotonic() + 60 * options.minutes
-    seed, wrong = options.seed, []
-    while seed == options.seed or time.monotonic() < end:
-        if not play(seed):
-            wrong.append(seed)
-        seed += 1
-    sys.exit(f"wrong: {wrong}" if wrong else 0)
-
-
 if __name__ == "__main__":
-    main()
+    play_seeds(play, __doc__)

@@ -9,10 +9,8 @@ printed and the capture is kept.
 
 from __future__ import annotations
 
-import argparse
 import random
 import shutil
-import sys
 import tempfile
 import time
 from contextlib import suppress
@@ -21,10 +19,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raft_dissect.capture import open_capture
 from raft_dissect.values import Packet
+from tests.soak.seeds import play_seeds
 from tests.support.drive.command import run
 from tests.support.drive.wireshark import write
 from tests.support.rig import Cluster, ServerError
-from tests.support.rig.needs import missing
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -155,21 +153,5 @@ def play(seed: int) -> bool:
     return not found
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--minutes", type=float, default=10)
-    parser.add_argument("--seed", type=int, default=1)
-    options = parser.parse_args()
-    if missing():
-        sys.exit(missing())
-    end = time.monotonic() + 60 * options.minutes
-    seed, failed = options.seed, []
-    while seed == options.seed or time.monotonic() < end:
-        if not play(seed):
-            failed.append(seed)
-        seed += 1
-    sys.exit(f"wrong: {failed}" if failed else 0)
-
-
 if __name__ == "__main__":
-    main()
+    play_seeds(play, __doc__)
