@@ -15,6 +15,8 @@ from tests.support.paths import PCAPS, SITUATIONS, TEST_DATA
 from tests.support.surface import OUTPUTS, of_findings, of_output, of_the_package
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from raft_dissect.values import Packet
 
 FOLDER = TEST_DATA / "released"
@@ -111,10 +113,13 @@ def gone(file: Path, now: set[str]) -> list[str]:
     return [fact for fact in file.read_text().splitlines() if fact not in now]
 
 
-def _add(file: Path, facts: set[str]) -> None:
+def _add(file: Path, shown: set[str], listed_elsewhere: Collection[str] = ()) -> None:
+    facts = shown.difference(listed_elsewhere)
     released = set(file.read_text().splitlines()) if file.exists() else set()
     file.write_text("".join(f"{fact}\n" for fact in sorted(released | facts)))
     print(f"{file.name}: {len(facts - released)} added")
+    for fact in sorted(released - shown):
+        print(f"  released, but no longer shown: {fact}")
 
 
 if __name__ == "__main__":
@@ -122,4 +127,4 @@ if __name__ == "__main__":
         quick = quick_surface(Path(folder))
         _add(FINDINGS, surface_of_findings(Path(folder)))
     _add(SHOWN_QUICKLY, quick)
-    _add(SHOWN_BY_ALL_CAPTURES, surface_of_all_captures() - quick)
+    _add(SHOWN_BY_ALL_CAPTURES, surface_of_all_captures(), listed_elsewhere=quick)
