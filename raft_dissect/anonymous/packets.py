@@ -37,7 +37,7 @@ _VXLAN_PORTS, _GENEVE_PORT = (4789, 8472), 6081
 _VXLAN_VALID = 0x08
 _MAX_HEADERS = 32
 _MAX_LINK_PADDING = 26
-"""The padding in a minimum-size Ethernet frame that holds only an IP header, which is the most that can occur."""
+"""Maximum size of Ethernet padding: that of a minimum-size frame that holds only an IP header."""
 
 
 def rewrite(packet: Packet, names: Names, payloads: Payloads) -> bytes:

@@ -1,4 +1,4 @@
-"""Rebuild SQL from its tokens: keywords and operators are kept, names get pseudonyms, and all else becomes filler."""
+"""Rebuild SQL from its tokens: keywords and operators are kept, names get pseudonyms, and the rest becomes filler."""
 
 from __future__ import annotations
 

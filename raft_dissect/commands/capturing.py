@@ -148,10 +148,10 @@ def _open_detected(sources: Sources, ring_size: int, clients: bool) -> tuple[Cap
 
 
 def yield_to_servers() -> None:
-    """Make this thread, and those that it starts, batch threads: waking up, they do not preempt a server.
+    """Switch this thread and its future children to SCHED_BATCH, so that they do not preempt a server on wake-up.
 
-    A higher nice value would starve the capture on a busy host. It would lose the evidence of the overload, and could
-    not even exit on time, because an unprivileged process cannot lower its nice value again.
+    A higher nice value would starve the capture on a busy host. The capture would then lose the evidence of the
+    overload, and could not exit on time, because an unprivileged process cannot lower its nice value again.
     """
     with suppress(OSError):  # a sandbox may forbid it
         if os.sched_getscheduler(0) == os.SCHED_OTHER:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from raft_dissect.values.selection import Moment
 
     LineMaker = Callable[[Sequence[ClusterEvent], int, bool], Iterable[str]]
-    """Takes the events of a tick, its time, and whether it is the last."""
+    """A callback that takes a tick's events, the tick's time, and whether it is the last tick."""
 
 _CERTAIN_NS = 10_000_000_000
 """How far to read past `--to`, because an event can be confirmed this much later."""

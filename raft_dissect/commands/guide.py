@@ -86,7 +86,7 @@ EXAMPLES: dict[str, dict[str, str]] = {
         "print the script for zsh": "raft-dissect completion zsh",
     },
 }
-"""The example command lines of each command, keyed by caption. The key "" holds those of the top-level help."""
+"""The example command lines of each command, keyed by caption. The key "" is the top-level help."""
 
 _USAGE_OR_BUG = {0: "success", 2: "usage error", 70: "internal error"}
 _READING = _USAGE_OR_BUG | {

@@ -38,7 +38,7 @@ name, a shell pattern such as 'veth*', or any. With several clusters, the worst 
 _POLL_NS = 1_000_000_000
 """Interval between evaluations of a live capture."""
 _MIN_SECONDS = 4.0
-"""Long enough to observe several heartbeats per follower, and a connection attempt to each missing server."""
+"""The minimum capture time: enough for several heartbeats, and for a connection attempt to each missing server."""
 _MAX_SECONDS = 12.0
 """Covers two dqlite election timeouts, and enough heartbeats to recognize their pattern in TLS traffic."""
 _WAIT_SECONDS = 300.0

@@ -85,7 +85,7 @@ def _write_stretch(stretch: Stretch, path: str, *, anonymize: bool) -> None:
 
 
 def _sudo_user() -> tuple[int, int] | None:
-    """Return the user and group who ran sudo, and who could not read a private file of root; None without sudo."""
+    """Return the ids of the sudo user and their group, who should own the output; None without sudo."""
     user, group = os.environ.get("SUDO_UID", ""), os.environ.get("SUDO_GID", "")
     return (int(user), int(group)) if user.isdecimal() and group.isdecimal() and os.geteuid() == 0 else None
 

@@ -49,7 +49,7 @@ _IMPORTED_LATER = (
     "raft_dissect.tls.estimates.estimates",
     "raft_dissect.tls.estimates.traffic",
 )
-"""Modules that the analysis and the reports import lazily. They may be unreadable once root is dropped."""
+"""Modules that the analysis and the reports import lazily. Their files may be unreadable without root."""
 
 
 def record(options: argparse.Namespace) -> int:

@@ -34,7 +34,7 @@ class ContentBuilder:
     """Follows the log of each cluster. The batches must come from a `Dissection` created with `reading`."""
 
     def __init__(self, is_over: Callable[[int], bool] | None = None) -> None:
-        """Ignore commits whose timestamp (nanoseconds since the epoch) makes `is_over` return true."""
+        """Commits are ignored if `is_over` returns true for their time, in nanoseconds since the epoch."""
         payloads = Payloads()
         self.reading: dict[str, Any] = {
             "keep_payload": True,

@@ -36,7 +36,7 @@ class ReplicatedLog:
     """
 
     def __init__(self, machine: Databases, payloads: Payloads, is_over: Callable[[int], bool] | None = None) -> None:
-        """Ignore commits whose timestamp (nanoseconds since the epoch) makes `is_over` return true."""
+        """Commits are ignored if `is_over` returns true for their time, in nanoseconds since the epoch."""
         self.commit = 0
         """The highest index that is known to be committed."""
         self.committed: Place | None = None

@@ -34,9 +34,9 @@ if TYPE_CHECKING:
 _PROGRESS_NS = 1_000_000_000
 """The interval between progress lines for a snapshot transfer."""
 _LATE_SECONDS, _ON_TIME_SECONDS = 2.0, 1.0
-"""The analysis is reported as lagging above the first delay, and as caught up below the second."""
+"""Hysteresis: the analysis is reported as lagging above the first delay, and as caught up below the second."""
 _TLS_HINT_NS = 3_000_000_000
-"""How long to wait for readable Raft before pointing out TLS traffic."""
+"""How long to wait for plaintext Raft traffic before printing a hint about TLS."""
 _JSON_ONLY_LEVELS = ("note", "chat")
 """Levels of audit findings that appear only in JSON."""
 

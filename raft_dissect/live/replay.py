@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from raft_dissect.live.view import LiveState
 
 _PART = 64
-"""Packets between two checks for a stop. A whole block can span minutes if the cluster is idle."""
+"""The number of packets between checks for a stop request. A whole block can span minutes on an idle cluster."""
 _LONGEST_STEP_NS = 1_000_000_000
 """The longest interval between ticks that is replayed in real time.
 

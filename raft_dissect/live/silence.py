@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from raft_dissect.live.view import LiveState
 
 _WAIT_NS = 10_000_000_000
-"""Long enough to cover several heartbeat intervals of any supported product."""
+"""How long to wait for a first message: several heartbeat intervals of any supported product."""
 
 
 class SilenceAlarm(View):

@@ -74,7 +74,7 @@ class LiveState(NamedTuple):
 
 
 class View:
-    """Receives the results of the live loop. Override the methods that you need; they block the loop, so be quick."""
+    """Receives the results of the live loop. Its methods block the loop, so overrides must return quickly."""
 
     wants_messages = False
     """Whether `batch` is called."""

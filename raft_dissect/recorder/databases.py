@@ -1,4 +1,4 @@
-"""Finds out whether a server keeps its database on the same file system as the ring."""
+"""Detects whether a server keeps its database on the same file system as the ring."""
 
 from __future__ import annotations
 

@@ -95,7 +95,7 @@ class Evidence:
 
 
 def room_needed(run: Sequence[Segment]) -> int:
-    """Return the bytes that the smallest bundle needs: the latest segment, and as much again for the incident."""
+    """Return the bytes that the smallest bundle needs: the latest segment, plus the same size for the incident."""
     return _SMALL_FILES + 2 * run[-1].occupied
 
 

@@ -73,7 +73,7 @@ class Finisher:
             self._start(self._queue.popleft())
 
     def close(self, *, waits: bool) -> None:
-        """Finish small bundles if `waits` is set. The others stay pending, so that the recorder exits on time."""
+        """Finish small bundles if `waits` is set. Larger bundles stay pending, so that the recorder exits on time."""
         deadline = time.monotonic() + _EXIT_SECONDS if waits else 0
         self._queue = deque(name for name in self._queue if waits and self._is_quick(name))
         self._postponed.clear()

@@ -34,7 +34,7 @@ class Signature(NamedTuple):
 
 
 class Incident:
-    """One period of trouble. Findings that begin while it is open belong to it.
+    """A period with one or more faults. Findings that begin while the incident is open belong to it.
 
     Some kinds of finding, such as a failing disk, have no observable recovery. They keep the incident open until the
     timeout.

@@ -75,7 +75,7 @@ class Ring:
         return sum(segment.extent.span_ns for segment in self._segments)
 
     def current_run(self) -> list[Segment]:
-        """The segments that lead up to the present without a gap."""
+        """The most recent segments that have no gap between them."""
         return [segment for segment in self._segments if segment.run == self._run]
 
     def is_segment_due(self) -> bool:

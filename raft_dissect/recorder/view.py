@@ -88,7 +88,7 @@ class Recorder(View):
         self._folded: Counter[str] = Counter()
         self._polled_ns = 0
         self.state = self._state()
-        """Replaced once a second, so that another thread can read it."""
+        """An immutable value that is replaced once a second, so that another thread can read it."""
 
     def happened(self, events: Sequence[ClusterEvent]) -> None:
         for event in events:

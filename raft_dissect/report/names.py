@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 _LONG_ID = 6
 """Ids with at least this many digits are not used as names."""
 _UNMISTAKABLE_ID = 13
-"""No index, term or count has this many digits, so an id of this length is recognized anywhere in a text."""
+"""The length from which an id is recognized anywhere in a text, because no index, term or count is as long."""
 _SUFFIX = 4
 """The number of trailing digits used to abbreviate a long id."""
 _MAX_LENGTH = 21

@@ -34,7 +34,7 @@ class ServerRow(NamedTuple):
     commit: int | None
     behind: int | None
     last_message_ns: int | None
-    """When it last sent a message or tried to connect to a peer; None if it never did."""
+    """When the server last sent a message or tried to connect to a peer; None if it never did."""
     ack_seconds: tuple[float, float] | None
     """The p50 and p99 of its response time to the current leader."""
     absence: AbsenceKind | None = None
@@ -72,9 +72,9 @@ class ClusterPicture(NamedTuple):
     key: int
     """Identifies the cluster even when its number changes."""
     parts: frozenset[int]
-    """Its key, and the keys of the clusters that were merged into it."""
+    """The cluster's key, and the keys of the clusters that were merged into it."""
     number: int
-    """Its 0-based index in order of appearance, as used in events."""
+    """The cluster's 0-based index in order of appearance, as used in events."""
     leader: ServerName | None
     term: int | None
     servers: tuple[ServerRow, ...]
@@ -98,7 +98,7 @@ class EventLine(NamedTuple):
 
     serial: int
     cluster: int | None
-    """The key of its cluster at that time; None if it belongs to no cluster."""
+    """The key of the event's cluster when the event occurred; None if it belongs to no cluster."""
     kind: str
     """The kind of the event, or the level of the finding."""
     time: str
@@ -121,7 +121,7 @@ class SampledMessage(NamedTuple):
     serial: int
     """Its number among all messages, sampled or not."""
     steady: bool
-    """Whether it is a heartbeat or a response that repeats the previous one."""
+    """Whether the message is a heartbeat or a response that repeats the previous one."""
     place: Place
     stream: int
     source: str
@@ -214,4 +214,4 @@ class Picture(NamedTuple):
     """The ports that carry TLS, as long as no Raft has been found."""
     ended: bool = False
     clients: Mapping[int | None, ClientsPicture] = {}
-    """By cluster key; the key None covers servers of unknown clusters."""
+    """The client totals by cluster key. The key None covers servers of unknown clusters."""

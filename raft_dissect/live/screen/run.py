@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from raft_dissect.live.view import LiveState
 
 _JOIN_SECONDS = 5.0
-"""How long to wait for the loop after it was stopped."""
+"""How long to wait for the loop to end after a stop request."""
 
 
 class ViewEnd(NamedTuple):

@@ -27,10 +27,10 @@ MAX_MESSAGES = 2000
 _BEFORE = 12
 """The number of messages to keep before a trigger, which is a RequestVote, InstallSnapshot or TimeoutNow."""
 _AFTER = 140
-"""The number of messages to keep starting at a trigger. They span at most `_AFTER_NS`."""
+"""The number of messages to keep from a trigger onwards, within a period of at most `_AFTER_NS`."""
 _AFTER_NS = 2_000_000_000
 _AGAIN_NS = 500_000_000
-"""A trigger that comes this long after the previous one starts a new excerpt."""
+"""A new excerpt starts if this much time has passed since the previous trigger."""
 _FEW = 30
 """An excerpt with fewer messages than this is extended with adjacent excerpts."""
 _PLACES = 4

@@ -51,7 +51,7 @@ class Mark(NamedTuple):
 
     kind: MarkKind
     about: object
-    """The argument for `words`. The text is built lazily, because most marks in a storm are never shown."""
+    """The argument of `words`, which builds the text lazily because most marks in a storm are never shown."""
     place: Place
     words: Callable[[Any], str] = str
 

@@ -20,7 +20,7 @@ Interval = tuple[int, int]
 _BRIDGE_NS = 200_000_000
 """Silences shorter than this are bridged, and so count as activity."""
 _CHUNK = 128
-"""This many messages are treated as one interval if they span less than the bridging threshold."""
+"""The number of messages that are treated as one interval if they span less than the bridging threshold."""
 _MAX_INTERVALS = 20_000
 """Maximum number of intervals across all streams. Above this limit, the bridging threshold is doubled."""
 

@@ -44,7 +44,7 @@ _MAX_LINKS = 16
 _MAX_MARK_GROUPS = 26
 """Maximum number of marks per row. Above this limit, marks are grouped."""
 _MANY = 20
-"""This many adjacent rounds from one candidate count as an election storm rather than one election."""
+"""The number of adjacent rounds from one candidate at which they are drawn as an election storm."""
 _TERM_APART = 4
 _MAX_TERMS = 60
 """If there are more term boundaries than this, none is drawn. `_TERM_APART` is their minimum spacing in pixels."""

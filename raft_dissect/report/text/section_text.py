@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     Rows = list[tuple[str, ...]]
 
 _NOTABLE = 0.1
-"""The shortest leaderless period that is listed, in seconds. Even a normal leader change causes a brief one."""
+"""The shortest leaderless period that is listed, in seconds. Even a leadership transfer causes a brief gap."""
 _SPARKS = 20
 """Maximum width of a sparkline."""
 _MAX_WRITTEN = 10
