@@ -108,7 +108,7 @@ def main() -> int:
     parser.add_argument("targets", nargs="*", help=f"default: all, which are {', '.join(TARGETS)}")
     parser.add_argument("--folder", type=Path, default=ROOT / ".fuzz", help="for corpora and results (default: .fuzz)")
     parser.add_argument("--sanitizers", action="store_true", help="fuzz FOLDER/build, which is compiled if missing")
-    options = parser.parse_args()
+    options = parser.parse_intermixed_args()
     names = options.targets or [name for name in TARGETS if not (options.sanitizers and name in PURE_PYTHON)]
     folder = options.folder.resolve()
     if unknown := set(names) - set(TARGETS):
