@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 import tempfile
 import time
 import timeit
@@ -76,11 +77,11 @@ def statements(form: Ours, pairs: int, seconds: int, rate: int) -> Iterator[tupl
 
 
 def calls(form: Ours) -> Calls:
-    """Time a system call while no process, another process, or this one is traced."""
+    """Time a system call while no process, an idle process, or this one is traced."""
     rounds = []
     for _ in range(_ROUNDS):
         without = _fastest()
-        with _following(form, os.getppid()):
+        with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as idle, _following(form, idle.pid):
             beside = _fastest()
         with _following(form, os.getpid()):
             rounds.append((without, beside, _fastest()))
