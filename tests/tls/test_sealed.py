@@ -50,7 +50,7 @@ def of_run(file: str, version: TLSVersion = TLS_1_3) -> SealedFacts:
     return facts
 
 
-FILES = list(HEARTBEAT) if EVERY else [f"{RUN}.pcap", "s5-canon-0.18.1.pcap"]
+FILES = list(HEARTBEAT) if EVERY else [f"{RUN}.pcap", "s3-cowsql-0.22.1.pcap", "s5-canon-0.18.1.pcap"]
 
 
 @pytest.mark.parametrize("file", FILES)

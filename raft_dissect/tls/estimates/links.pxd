@@ -49,7 +49,7 @@ cdef class EncryptedLink:
     cdef public object throughput
 
     @cython.locals(time_ns="long long", is_tail=bint, run=Run)
-    cdef _take(self, long long size, object place, bint is_turn)
+    cdef _take(self, long long size, object place, bint is_turn, bint is_first)
 
     @cython.locals(run=Run, interval_ns="long long")
     cdef _request(self, long long size, object place, long long time_ns, bint is_turn)

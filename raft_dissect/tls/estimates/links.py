@@ -136,7 +136,7 @@ class EncryptedLink:
             setattr(other, name, getattr(self, name))
         return other
 
-    def _take(self, size: int, place: Place, is_turn: bool) -> None:
+    def _take(self, size: int, place: Place, is_turn: bool, is_first: bool) -> None:
         time_ns = place.time_ns
         self._burst(size, place, time_ns, is_turn)
         self.records += 1
@@ -148,7 +148,8 @@ class EncryptedLink:
         else:
             self.responses.note(time_ns, place.frame, place.file)
             run = None if self.reverse is None else self.reverse._run
-            if run is not None and time_ns - run._last_ns <= _PAUSE_NS:
+            # The first record of a connection is usually the Raft handshake, which has the size of a response.
+            if run is not None and not is_first and time_ns - run._last_ns <= _PAUSE_NS:
                 run.answered += 1
         if time_ns > self._last_ns or place > self.last:
             self.last, self._last_ns = place, time_ns
@@ -233,5 +234,5 @@ def feed_links(
         size = record.size
         if record.by_client and size >= _MIN_MESSAGE:
             link, before = known
-            link._take(size, record.place, record.is_turn)
+            link._take(size, record.place, record.is_turn, link.records == before)
             link.proven += link.records - before == _IN_USE
