@@ -108,7 +108,7 @@ def _date(seconds: int) -> str:
 def _impact(names: Sequence[ServerName], facts: ClusterFacts) -> str:
     absent = [absence.server for absence in facts.absences if absence.ended is None and absence.server in names]
     if not facts.confirmed:
-        return " No Raft traffic flows, so this assumes that these hosts are a Raft cluster."
+        return " No Raft traffic was seen, so these hosts are only assumed to be a cluster."
     if absent:
         return quorum_impact(facts, absent[0])
     return " These servers cannot open new connections to each other."

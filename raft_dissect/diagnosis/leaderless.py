@@ -50,7 +50,7 @@ _LEADER_ENDS = {
 ADVICE = {
     "connection_lost": "Check what ended the old leader's connections: a crash, its host, or the network.",
     "heartbeats_absent": "Check the old leader's load and disk, and the network between it and its followers.",
-    "step_down": "Check the network around the old leader: it steps down when a quorum does not respond.",
+    "step_down": "Check the old leader's network links: a leader steps down when a quorum does not respond.",
     "transfer": "Check the log of the server that should have taken over.",
     "start": "Check that a majority of the voters is running and reachable.",
     "unknown": "Check the old leader's log for this time.",
@@ -63,11 +63,11 @@ _EVEN = {
 _LEADER_ABSENCES: dict[AbsenceKind, tuple[str, str]] = {
     "down": (
         "{leader} went down",
-        "Check the log of {leader} from just before, to see whether it crashed or was stopped.",
+        "Check the log of {leader} to see whether it crashed or was stopped.",
     ),
     "gone": (
-        "{leader} was unreachable{time}, and acknowledged no TCP segment",
-        "Check the host of {leader}, its link and its switch. A paused virtual machine looks the same.",
+        "{leader} was unreachable{time}, and sent no TCP ACKs",
+        "Check the host of {leader}, its link and its switch. A paused VM has the same symptoms.",
     ),
     "cut_off": (
         "{leader} was cut off from its followers{time}",
@@ -83,8 +83,8 @@ _LEADER_ABSENCES: dict[AbsenceKind, tuple[str, str]] = {
     ),
 }
 _ENCRYPTED_STALL = (
-    "Check what blocked {leader}. A long SQL statement is a likely cause, besides its disk, its memory or a paused "
-    "container. To decide, run `raft-dissect live --process auto --clients` on the leader."
+    "Check what blocked {leader}: a long SQL statement, its disk, its memory, or a paused container. To look for long "
+    "statements, run `raft-dissect live --process auto --clients` on the leader."
 )
 
 

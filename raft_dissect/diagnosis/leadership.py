@@ -83,7 +83,7 @@ def slow_votes(facts: ClusterFacts) -> Iterator[Finding]:
         "slow_votes",
         f"The election timeout is too short for the network. Round-trip time between the servers is "
         f"{duration(round_trip)}, and candidates retry after {duration(pause)} (medians). "
-        "Elections cannot end in time.",
+        "Elections time out before the votes arrive.",
         "Reduce the latency between the servers, or raise the election timeout if the product has a setting for it.",
         names,
         tuple(election.place for election in _votes(facts)[:10]),

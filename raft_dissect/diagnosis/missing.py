@@ -151,7 +151,7 @@ def _gone(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
     if router := next((failure.by for failure in failures if failure.kind == "unreachable" and failure.by), None):
         evidence += f", and {router} reports it unreachable (ICMP)"
     if absence.ended is not None:
-        return evidence, "Check its host, its link and the routes to it. A paused virtual machine looks the same."
+        return evidence, "Check its host, its link and the routes to it. A paused VM has the same symptoms."
     return evidence, "Check its host, its link and the routes to it, or remove it from the cluster."
 
 

@@ -116,7 +116,7 @@ def capture_at(facts: ClusterFacts, health: Health) -> str:
     if facts.vantage == leader:
         return "capture for 2 minutes, or add --members"
     where = f"capture on the leader ({server(leader)})"
-    return where if facts.vantage is not None else f"{where}, or for 2 minutes if this capture is from there"
+    return where if facts.vantage is not None else f"{where}; if you already did, capture for 2 minutes"
 
 
 def first_sentence(text: str) -> str:

@@ -27,7 +27,7 @@ def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
     # Other servers that merely appear in the capture may well have a leader.
     where = "in this capture" if facts.vantage is None else f"from {server(facts.vantage)}"
     links = f", and the link to {servers(blocked)} is blocked" if blocked else ""
-    hedge = "" if facts.confirmed else " No Raft traffic flows, so this assumes that these hosts are a Raft cluster."
+    hedge = "" if facts.confirmed else " No Raft traffic was seen, so these hosts are only assumed to be a cluster."
     advice = f"{capital(bring_back(found.members._replace(missing=tuple(missing))))}."
     if blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in missing):
         own = f"the link and the firewall of {servers(observers)}" if observers else "the network"

@@ -154,6 +154,6 @@ def _short_outages(facts: ClusterFacts, name: ServerName, times: Sequence[Absenc
     seconds = max(_unseen_election(facts, absence) for absence in times) if was_restarted else 0.0
     if seconds >= HUNG_NS / SECOND_NS:
         text += f" It was the leader, and the capture shows no other leader for {duration(seconds)}."
-        advice = f"Check the log of {server(name)} from just before, to see whether it crashed or was stopped."
+        advice = f"Check the log of {server(name)} to see whether it crashed or was stopped."
         return Finding("warning", kind, text, advice, (name,), places, ended=times[-1].ended)
     return Finding("note", kind, text, advice, (name,), places, ended=times[-1].ended)

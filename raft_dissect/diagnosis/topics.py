@@ -320,7 +320,7 @@ TOPICS: dict[str, Topic] = {
                 {
                     "LXD": "`lxc cluster remove --force NAME`",
                     "Incus": "`incus cluster remove --force NAME`",
-                    "MicroK8s": "`microk8s remove-node ADDRESS --force`",
+                    "MicroK8s": "`microk8s remove-node IP --force`",
                     "MicroCeph": "`sudo microceph cluster remove --force NAME`",
                     "go-dqlite": "`.remove ADDRESS` in the `dqlite` shell",
                 },

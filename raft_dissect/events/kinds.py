@@ -115,7 +115,7 @@ KINDS: dict[str, Kind] = {
     ),
     "election_ended": Kind(
         "an election or pre-vote round ended",
-        "{pre_vote:round} of {candidate} in term {term}: {outcome} (votes from {granted} of {requests} peers{refused})",
+        "{pre_vote:round} of {candidate} in term {term}: {outcome} ({granted}/{requests} requests granted{refused})",
         "warning",
     ),
     "leader": Kind("a server acts as leader of a term", "{leader} is leader in term {term}", "good", "leadership"),

@@ -36,7 +36,7 @@ EXPECTED_TEXT = {
     "dead-member-half-open": ("server_gone", "10.77.0.2", "acknowledges nothing", "loses quorum"),
     "cable-pulled": ("no_leader", "1.66 s", "leader 1 was unreachable for 8.28 s", "Server 3 then led"),
     "mtu": ("large_packets_lost", "10.77.0.1 to server 2", "1.41 KiB", "smaller ones arrive"),
-    "far-apart": ("slow_votes", "310 ms", "Elections cannot end in time"),
+    "far-apart": ("slow_votes", "310 ms", "Elections time out"),
     "hung-leader": ("no_leader", "process of leader 10.77.0.2 hung for 8", "Server 1 then led"),
     "lxd-leader-killed": ("server_down", "Server 1 has been down", "loses quorum"),
     "crash-loop": ("restart_loop", "Server 2", "5 restarts", "about 1"),

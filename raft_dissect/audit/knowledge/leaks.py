@@ -50,7 +50,7 @@ class Leaks:
     def words(self) -> str:
         parts = [f"{size} {_WHERE[kind]} ({_times(self._messages[kind])})" for kind, size in self._sizes.most_common()]
         alike = [word for word, seen in (("text", self._text), ("pointers", self._addresses)) if seen]
-        resemblance = f". Some look like {' and '.join(alike)}" if alike else ""
+        resemblance = f". Some of the leaked bytes look like {' and '.join(alike)}" if alike else ""
         total = sum(self._sizes.values())
         return f"{total} bytes of uninitialized memory: {', '.join(parts)}{resemblance}"
 

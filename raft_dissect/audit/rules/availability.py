@@ -107,7 +107,7 @@ EVEN = Rule(
     "Raft 5.2",
     "A configuration entry or a snapshot.",
     "Only the last configuration in the capture is checked.",
-    "The configuration at index 253 has 4 voters and tolerates 1 failure, the same as with 3.",
+    "The configuration at index 253 has 4 voters and tolerates 1 failure, no more than 3 would.",
     "No data loss. The extra voter adds no fault tolerance.",
     fault="Even number of voters",
 )
@@ -327,7 +327,7 @@ class AvailabilityRules(Group):
             EVEN,
             last.place,
             f"The configuration at index {last.conf_index} has {voters} voters and tolerates "
-            f"{counted(voters // 2 - 1, 'failure')}, the same as with {voters - 1}."
+            f"{counted(voters // 2 - 1, 'failure')}, no more than {voters - 1} would."
             if voters
             else f"The configuration at index {last.conf_index} has no voters.",
             Subject(None, None, None, last.conf_index),

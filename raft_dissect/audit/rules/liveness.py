@@ -353,7 +353,7 @@ class LivenessRules(Group):
                     HEARTBEATS,
                     gap.place,
                     f"Leader {leader} sent nothing to server {follower} for {duration(gap.elapsed_ns / SECOND_NS)} "
-                    f"({every}).{' There were TCP retransmissions in that time.' if retransmitted else ''}",
+                    f"({every}).{' The gap coincided with TCP retransmissions.' if retransmitted else ''}",
                     Subject(leader, follower, gap.term),
                     about=gap.place,
                 )

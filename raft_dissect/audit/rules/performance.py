@@ -52,7 +52,7 @@ LAG = Rule(
     "Raft 5.3; C-Raft before 0.10.0 never resends a snapshot",
     "AppendEntries and responses, or an interrupted snapshot and the connections that follow it.",
     "The peak lag must rise in every quarter, and the last sample must be the highest.",
-    "Server 3 ended 900 entries behind leader 1. Its peak lag in the earlier quarters was 120, 350 and 600.",
+    "The lag of server 3 behind leader 1 grew to 900 entries, after peaks of 120, 350 and 600.",
     "New entries have one replica fewer, and the follower may need a snapshot.",
     ("REPL-08", "REPL-09"),
     fault="Follower does not catch up",
@@ -118,8 +118,8 @@ class PerformanceRules(Group):
         self.judge.find(
             LAG,
             last.place,
-            f"Server {pair.follower} ended {last.entries} entries behind leader {pair.leader}. Its peak lag in the "
-            f"earlier quarters was {before}.",
+            f"The lag of server {pair.follower} behind leader {pair.leader} grew to {last.entries} entries, "
+            f"after peaks of {before}.",
             Subject(id_of(pair.follower), id_of(pair.leader)),
         )
 
