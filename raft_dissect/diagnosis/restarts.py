@@ -39,7 +39,7 @@ def _outages(facts: ClusterFacts) -> dict[ServerName, list[Absence]]:
 def _restarts(facts: ClusterFacts, outages: Sequence[Absence]) -> list[Absence]:
     """Return the outages in which the process was provably not running.
 
-    Losing all connections is not proof, because a firewall can cause that too.
+    Losing all connections does not prove a restart, because a firewall has the same effect.
     """
     known = facts.server(outages[0].server)
     proven = Spans((place.time_ns, place.time_ns) for place in (known.restarts if known else ()))

@@ -23,7 +23,7 @@ _FINISHED = (53, 69)
 _EMPTY = 100
 """A Certificate record up to this size holds no certificate."""
 _MAX_MESSAGES = 16 * 1024
-"""Maximum bytes of plaintext handshake messages kept per side. The certificate comes early."""
+"""Maximum bytes of plaintext handshake messages kept per side. The certificate is among the first messages."""
 _VERIFIED_NS = 2_000_000_000
 """A TLS 1.3 server rejects a client's certificate within this time. A later alert is `close_notify`."""
 

@@ -28,8 +28,8 @@ _ASKING_NS = 4_000_000_000
 _NEXT_ATTEMPT_NS = 5_000_000_000
 """Slack for predicting the time of the SYN after next.
 
-The retransmission interval doubles. If the latest SYN came `t` after the first, the SYN after next comes at 4t + 3 s.
-Two more seconds allow for delays.
+The retransmission interval doubles. If the latest SYN was sent `t` after the first, the second retry from now is due at
+4t + 3 s. Two more seconds allow for delays.
 """
 _STAMPS = 1 << 32
 

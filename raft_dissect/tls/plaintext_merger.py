@@ -32,7 +32,7 @@ HOLD_NS = 500_000_000
 _SAME_NS = 50_000_000
 """Maximum time between a packet on the interface and the read or write of its content in the process."""
 _SETTLED_NS = HOLD_NS // 2
-"""By this long after a packet, the process's records for it have all arrived, and none has been released yet."""
+"""The age of a packet at which all of its process records have arrived, but none has been released yet."""
 _MAX_CANDIDATES = 16
 """Maximum number of candidate alignments kept. One is enough if no packet was delayed."""
 _MAX_CONNECTIONS = 4096

@@ -1,4 +1,4 @@
-"""How completely each connection was captured. Rules need this to prove that a message was not sent."""
+"""Tracks how completely each connection was captured. Rules need this to prove that a message was not sent."""
 
 from __future__ import annotations
 

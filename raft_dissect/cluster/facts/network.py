@@ -13,7 +13,7 @@ UnreachedKind = Literal[
 FIRST_EVENTS = 1000
 """Number of initial events of a path that are always retained."""
 _BRIEF_SECONDS = 0.05
-"""A running server does not close a connection this soon."""
+"""A connection lifetime that is too short for a running server."""
 
 
 class PathEvent(NamedTuple):

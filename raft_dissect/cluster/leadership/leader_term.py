@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.servers.registry import Server
 
 _LONG_NS = 1_000_000_000
-"""A connected leader never pauses for this long."""
+"""A pause that is longer than any heartbeat interval of a connected leader."""
 _AT_ONCE_NS = 50_000_000
 """Queued messages arrive within this time of each other. Heartbeats are further apart."""
 _NO_PAUSES: list[tuple[Place, Place]] = []

@@ -1,4 +1,4 @@
-"""How many bytes a link carried in each recent second."""
+"""Counts the bytes that a link carried in each recent second."""
 
 from __future__ import annotations
 
