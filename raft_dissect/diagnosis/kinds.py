@@ -340,7 +340,7 @@ KINDS: dict[str, Kind] = {
     "retransmissions": Kind(
         "a link loses packets",
         loss.packet_loss,
-        ("slow_network", "vain_candidate"),
+        ("slow_network", "vain_candidate", "long_wait"),
         tracks_end=True,
         topics=("network",),
     ),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 import pytest
@@ -12,6 +13,7 @@ from raft_dissect.diagnosis import Finding, diagnose
 from raft_dissect.diagnosis.latency import slow_writes
 from raft_dissect.util.percentiles import Spread
 from tests.support.build.facts import NOTHING, PATH, REPLICATION, at
+from tests.support.drive.command import run
 from tests.support.paths import SITUATIONS, TEST_DATA
 
 if TYPE_CHECKING:
@@ -228,3 +230,11 @@ def test_the_latency_of_clients_is_measured() -> None:
     """The writes of this cluster take about 45 ms."""
     (facts,) = analyze(TEST_DATA / "clients" / "control-healthy.inside.pcapng.xz").clusters
     assert dict(facts.client_latencies) == {"10.66.0.11": pytest.approx(0.045, rel=0.25)}
+
+
+def test_a_slow_statement_during_packet_loss_is_an_effect_of_the_loss() -> None:
+    printed = run("report", "--json", str(TEST_DATA / "latency" / "packet-loss.pcapng.xz")).out
+    causes = [finding for finding in json.loads(printed)["findings"] if finding.get("caused_by") is None]
+    (cause,) = [finding for finding in causes if finding["severity"] != "note"]
+    assert cause["kind"] == "retransmissions"
+    assert "long_wait" in [effect["kind"] for effect in cause["effects"]]
