@@ -113,7 +113,7 @@ TOPICS: dict[str, Topic] = {
                 "From a peer, run `sudo arping -I IFACE ADDRESS`. Replies from two MAC addresses mean that two "
                 "hosts share the address, unless `ip link` shows both MAC addresses on the same host."
             ),
-            Step("Do not join a cluster with a virtual IP address: it moves to another host, but the member does not."),
+            Step("Do not give a member a virtual IP address: on failover, the address moves but the member stays."),
             Step(
                 "Check the source address with `ip route get PEER`, and look for NAT rules that rewrite it with "
                 "`sudo iptables -t nat -S`."

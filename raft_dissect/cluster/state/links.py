@@ -239,7 +239,7 @@ def _kind(outage: Outage, evidence: Evidence) -> LinkFaultKind:
 def _is_overtaken(outage: Outage, evidence: Evidence) -> bool:
     """Whether a segment of unknown size keeps failing, although later segments and a new connection got through.
 
-    A capture that was joined with a process has the size of the plaintext, which is missing if it was never read.
+    With `--process -i`, segment sizes count plaintext, so they omit data that the process never read.
     """
     if not evidence.lifecycle or any(
         failure.kind != "unacknowledged" or not failure.size for failure in outage.failures
