@@ -102,7 +102,8 @@ def test_the_line_has_the_state_and_the_next_step(name: str) -> None:
 @pytest.mark.parametrize(
     ("name", "begin", "expected"),
     [
-        ("hung-follower", 5, "2/3 servers up; one more failure loses quorum; server 10.77.0.2 is hung"),
+        # Four seconds cannot distinguish a hang from responses that wait in TCP backoff.
+        ("hung-follower", 5, "2/3 servers up; one more failure loses quorum; server 10.77.0.2 is unresponsive"),
         ("firewall-one-way", 8, "2/3 servers up; one more failure loses quorum; server 1 is cut off"),
         ("handover", 7, "2/3 servers up; one more failure loses quorum; server 10.77.0.2 is down: start it"),
         ("firewall-reject", 7, "2/3 servers up; one more failure loses quorum; server 2 is behind a firewall"),
