@@ -114,6 +114,13 @@ def test_a_hung_follower_is_emitted_only_as_silent() -> None:
     assert emitted(script) == []
 
 
+def test_a_leader_that_hung_briefly_and_was_replaced_is_missing_and_back() -> None:
+    """Leader 2 was stopped for 2.5 s, with an election timeout below 1 s."""
+    emitted = emitted_from("s7-stall-canon-0.18.1.pcap")
+    found = [(event.kind, about(event.fact)) for event, _ in emitted if event.kind in KINDS]
+    assert found == [("server_missing", (2, "hung")), ("server_back", (2, "hung"))]
+
+
 def test_quorum_is_lost_when_the_last_leader_is_silent_and_back_when_enough_voters_return() -> None:
     """Servers 2 and 3 die. Server 1 steps down, and cannot request a vote until server 2 is back."""
     script = beat(Script(), 0, 1000, 2, 3).at(1000).kill(2).kill(3)

@@ -25,8 +25,6 @@ SHOWN_BY_ALL_CAPTURES = FOLDER / "surface_of_all_captures.txt"
 """The part of the surface that no quick test shows: mostly enum values for rare events."""
 KNOWN_COMMITS = SITUATIONS / "all-disks-slow.pcap"
 """A capture with precise commit latencies."""
-HUNG_LEADER = SITUATIONS / "hung-leader.pcap"
-"""A capture with a hang that is long enough for the event `server_missing`. No capture in `pcaps/` has one."""
 FINDINGS = FOLDER / "findings.txt"
 """The kinds of findings that a release has reported for a capture, once for each output."""
 WITH_FINDINGS = (
@@ -73,8 +71,7 @@ def quick_surface(folder: Path) -> set[str]:
 
 def surface_of_all_captures() -> set[str]:
     """The output keys and values of all example captures. This takes minutes."""
-    shown = {fact for name in OUTPUTS for file in FILES for fact in of_output(name, file)}
-    return _without_kinds(shown.union(of_output("events", str(HUNG_LEADER))))
+    return _without_kinds({fact for name in OUTPUTS for file in FILES for fact in of_output(name, file)})
 
 
 def surface_of_findings(folder: Path) -> set[str]:
