@@ -93,6 +93,14 @@ def test_a_killed_server_is_silent_until_it_restarts() -> None:
     assert silence.first.time_ns / SECOND <= killed < started <= silence.last.time_ns / SECOND
 
 
+def test_all_servers_are_silent_between_the_death_of_the_leader_and_the_election() -> None:
+    """With C-Raft's default election timeout, that takes 1 to 2 s."""
+    killed = max(event["t"] for event in truth(RUN)["orchestrator_events"] if event["what"] == "kill")
+    (silence,) = (each for each in of_run(f"{RUN}.pcap").silences if each.server is None)
+    assert silence.first.time_ns / SECOND == pytest.approx(killed, abs=0.2)
+    assert SECOND <= silence.last.time_ns - silence.first.time_ns <= 2 * SECOND
+
+
 def browsing(seconds: int, keep_alive: bool) -> list[Packet]:
     """Three hosts whose browsers repeatedly query each other's web servers, with small requests and large responses."""
     choice = random.Random(7)

@@ -32,6 +32,8 @@ _UNKNOWN_INTERVAL_NS = SECOND_NS // 2
 """dqlite's default heartbeat interval, used if continuous writes leave no heartbeats to measure."""
 _SILENT_INTERVALS = 6
 """The number of missed heartbeats that counts as a silence. dqlite's election timeout is six heartbeat intervals."""
+_MIN_SILENCE_NS = SECOND_NS
+"""C-Raft's default election timeout. A pause within one connection is recorded only if it exceeds `PAUSE_NS`."""
 _MIN_BURST = 16 * 1024
 _BURST_MARGIN_NS = 100_000_000
 
@@ -47,7 +49,7 @@ def estimate(links: Sequence[EncryptedLink], first_ns: int, last_ns: int, droppe
         heartbeats=intervals,
         leaders=leaders(links, interval_ns),
         bursts=tuple(sorted(_bursts(links, addresses), key=lambda burst: burst.first)),
-        silences=_silences(links, addresses, _silent_ns(interval_ns)),
+        silences=_silences(links, addresses, _silent_ns(interval_ns, _MIN_SILENCE_NS)),
         first_ns=first_ns,
         last_ns=last_ns,
         connections=tuple(
@@ -71,8 +73,8 @@ def _addresses(links: Sequence[EncryptedLink]) -> dict[str, Endpoint]:
     return assumed | {link.receiver.host: link.receiver for link in links}
 
 
-def _silent_ns(interval_ns: int | None) -> int:
-    return max(_SILENT_INTERVALS * (interval_ns or _UNKNOWN_INTERVAL_NS), PAUSE_NS)
+def _silent_ns(interval_ns: int | None, least_ns: int) -> int:
+    return max(_SILENT_INTERVALS * (interval_ns or _UNKNOWN_INTERVAL_NS), least_ns)
 
 
 def _peer(address: Endpoint, links: Sequence[EncryptedLink]) -> SealedPeer:
@@ -100,7 +102,7 @@ def heartbeat(links: Iterable[EncryptedLink]) -> tuple[int | None, int]:
 
 def leaders(links: Sequence[EncryptedLink], interval_ns: int | None) -> tuple[SealedLeader, ...]:
     """Return the leadership periods. A server's runs are merged unless a silence or another leader separates them."""
-    addresses, silent_ns = _addresses(links), _silent_ns(interval_ns)
+    addresses, silent_ns = _addresses(links), _silent_ns(interval_ns, PAUSE_NS)
     runs = sorted(((run, link.sender) for link in links for run in link.leading()), key=lambda item: item[0].first)
     found: list[SealedLeader] = []
     latest: dict[str, int] = {}
