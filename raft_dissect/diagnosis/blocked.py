@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.thresholds import LARGE_SEGMENT
-from raft_dissect.diagnosis.findings import Finding
+from raft_dissect.diagnosis.findings import Effect, Finding
 from raft_dissect.diagnosis.words import NETWORK_BETWEEN, quorum_impact, seconds_between, server, servers
 from raft_dissect.util.units import counted, duration, size
 
@@ -101,7 +101,26 @@ def _partition(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
         servers=ordered,
         evidence=tuple(dict.fromkeys(fault.place for fault in faults))[:10],
         ended=ended,
+        effects=tuple(_retransmissions(facts, faults, ordered)),
     )
+
+
+def _retransmissions(
+    facts: ClusterFacts, faults: Sequence[LinkFault], names: tuple[ServerName, ...]
+) -> Iterator[Effect]:
+    """Yield the retransmissions on a partition's blocked links as one effect, if the capture has any."""
+    paths = {(path.sender, path.receiver): path.events for path in facts.paths}
+    events = {
+        event
+        for fault in faults
+        for event in paths.get((fault.sender, fault.receiver), ())
+        if event.kind == "retransmissions" and fault.place <= event.place and event.last <= _until(fault, facts)
+    }
+    if events:
+        count = counted(sum(event.times for event in events), "retransmission")
+        evidence = tuple(sorted(event.place for event in events)[:10])
+        text = f"The partition caused {count} on the blocked links."
+        yield Effect("retransmissions", text, names, evidence, ended=max(event.last for event in events))
 
 
 def _sides(names: Iterable[ServerName], pairs: set[frozenset[ServerName]]) -> list[tuple[ServerName, ...]]:

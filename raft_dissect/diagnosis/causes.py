@@ -55,7 +55,7 @@ def _with_effects(finding: Finding, others: Sequence[Finding]) -> Finding:
     """Return a finding with other findings attached as its effects."""
     effects = [effect for other in others for effect in (_as_effect(other), *other.effects)]
     severity = min((finding.severity, *(other.severity for other in others)), key=SEVERITIES.index)
-    return finding._replace(severity=severity, effects=(*finding.effects, *effects))
+    return finding._replace(severity=severity, effects=(*effects, *finding.effects))
 
 
 def _root(finding: Finding, causes: Mapping[str, Sequence[Finding]]) -> Finding:

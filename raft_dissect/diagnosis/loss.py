@@ -1,4 +1,4 @@
-"""Findings about random packet loss: one for each host or link, with the rate."""
+"""Findings about random packet loss and retransmissions: one for each host or link, with the rate."""
 
 from __future__ import annotations
 
@@ -12,10 +12,41 @@ from raft_dissect.util.units import counted
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, LinkFault, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, LinkFault, PathFact, ServerName
+
+_MIN_RETRANSMISSIONS = 10
+_MIN_RETRANSMISSION_RATE = 0.01
+"""The fraction of a path's segments at which retransmissions are worth a note. TCP's throughput already suffers."""
 
 
 def packet_loss(facts: ClusterFacts) -> Iterator[Finding]:
+    """Yield a warning for each lossy link or host, and a note for each other path with frequent retransmissions."""
+    yield from _lossy_links(facts)
+    # These faults cause retransmissions themselves. A stopped process does not, because its host responds with RST.
+    explained = {absence.server for absence in facts.absences if absence.kind != "down"}
+    explained.update(end for fault in facts.link_faults for end in (fault.sender, fault.receiver))
+    for path in facts.paths:
+        least = max(_MIN_RETRANSMISSIONS, _MIN_RETRANSMISSION_RATE * path.segments)
+        if path.retransmissions >= least and explained.isdisjoint((path.sender, path.receiver)):
+            yield _retransmissions(path)
+
+
+def _retransmissions(path: PathFact) -> Finding:
+    events = [event for event in path.events if event.kind == "retransmissions"]
+    percent = 100 * path.retransmissions / max(path.segments, path.retransmissions)
+    return Finding(
+        severity="note",
+        kind="retransmissions",
+        text=f"{path.retransmissions:,} of {counted(path.segments, 'segment')} from {server(path.sender)} to "
+        f"{server(path.receiver)} were retransmitted ({percent:.0f} %).",
+        advice="If writes are slow, check the interfaces of both hosts for errors and drops with `ip -s link`.",
+        servers=(path.sender, path.receiver),
+        evidence=tuple(event.place for event in events[:10]),
+        ended=events[-1].last if events else path.place,
+    )
+
+
+def _lossy_links(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield a finding for each lossy link. Links that share a host are merged into one finding about that host."""
     faults = [fault for fault in facts.link_faults if fault.kind == "loss"]
     while faults:

@@ -138,12 +138,13 @@ def stalled_receivers(facts: ClusterFacts) -> Iterator[Finding]:
 
 def slow_network(facts: ClusterFacts) -> Iterator[Finding]:
     """Report paths whose round-trip time is high compared with election timeouts."""
-    missing = {absence.server for absence in facts.absences}
+    # An outage explains a few late ACKs, unless only the process was down: its host then responds with RST at once.
+    missing = {absence.server for absence in facts.absences if absence.kind != "down"}
     for path in facts.paths:
         spread = path.round_trip_seconds
         if spread is None or spread.samples < MIN_RTT_SAMPLES:
             continue
-        had_outage = not missing.isdisjoint((path.sender, path.receiver))  # an outage explains a few late ACKs
+        had_outage = not missing.isdisjoint((path.sender, path.receiver))
         if spread.p50 >= HIGH_MEDIAN_RTT_SECONDS:  # the start is unknown, so cite the latest message
             yield high_round_trip(path.sender, path.receiver, spread, facts.last_seen(path.sender) or path.place)
         elif spread.p95 >= _HIGH_RTT_SECONDS and not had_outage:

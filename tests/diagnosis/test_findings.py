@@ -406,6 +406,30 @@ def test_packet_loss_on_several_links_of_one_host_is_one_finding_about_that_host
     assert finding.text.startswith("Packet loss of about 25 % at server 1")
 
 
+@pytest.mark.parametrize(("retransmissions", "segments", "found"), [(10, 1000, ["note"]), (10, 1001, []), (9, 100, [])])
+def test_frequent_retransmissions_without_a_lossy_link_are_a_note(
+    retransmissions: int, segments: int, found: list[str]
+) -> None:
+    facts = NOTHING._replace(paths=(PATH._replace(retransmissions=retransmissions, segments=segments),))
+    assert [finding.severity for finding in diagnose(facts) if finding.kind == "retransmissions"] == found
+
+
+def test_retransmissions_during_a_partition_are_its_effect_and_not_packet_loss() -> None:
+    findings = analyze(packets("s7-canon-0.18.1-pv.pcap")).findings
+    causes = [finding.caused_by for finding in findings if finding.kind == "retransmissions"]
+    assert {None if cause is None else findings[cause].kind for cause in causes} == {"partition"}
+
+
+@pytest.mark.parametrize(("outage", "is_reported"), [("down", True), ("gone", False)])
+def test_late_acks_are_explained_by_an_unreachable_host_but_not_by_a_stopped_process(
+    outage: str, is_reported: bool
+) -> None:
+    path = PATH._replace(round_trip_seconds=Spread(100, 0.01, 0.04, 0.3, 0.3, 0.3))
+    facts = NOTHING._replace(paths=(path,), absences=(Absence(2, outage, at(10), at(10), at(16)),))
+    parts = [part for finding in diagnose(facts) for part in (finding, *finding.effects)]
+    assert any(part.kind == "slow_network" for part in parts) == is_reported
+
+
 @pytest.mark.parametrize(
     ("outcome", "words"), [("ignored", "did not start an election"), ("failed", "lost the election")]
 )
