@@ -86,7 +86,7 @@ def add(commands: Commands) -> None:
         "--clients",
         action="store_true",
         help="also read the server process's SQL traffic, including its values, for sql, --screen and --metrics; "
-        "not needed with -i alone",
+        "without --process, SQL traffic on the network is always read",
     )
     command.add_argument(
         "--ring-size", type=byte_size, metavar="SIZE", help="size of the kernel's capture buffer (default: 64M)"

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
         Absence,
         AddressChange,
         CatchUp,
+        Election,
         PathEvent,
         ServerFact,
         ServerName,
@@ -60,6 +61,17 @@ def _term_change(fact: TermChange) -> str:
     if fact.old is None:
         return "{server} is in term {new}"
     return "{server} moved from term {old} to {new}: {cause:term_cause}"
+
+
+def _election_ended(fact: Election) -> str:
+    outcome = {
+        "won": "{candidate} won the {pre_vote:round} for term {term}",
+        "lost": "{candidate} lost the {pre_vote:round} for term {term}",
+        "split": "{candidate} lost the {pre_vote:round} for term {term} in a split vote",
+        "abandoned": "{candidate} abandoned the {pre_vote:round} for term {term}",
+        "unknown": "{candidate} ran in the {pre_vote:round} for term {term}, with an unknown result",
+    }[fact.outcome]
+    return outcome + ("; {granted} voted for it" if fact.granted else "") + "{refused}"
 
 
 def _catch_up_ended(fact: CatchUp) -> str:
@@ -115,7 +127,7 @@ KINDS: dict[str, Kind] = {
     ),
     "election_ended": Kind(
         "an election or pre-vote round ended",
-        "{pre_vote:round} of {candidate} in term {term}: {outcome} ({granted}/{requests} requests granted{refused})",
+        _election_ended,
         "warning",
     ),
     "leader": Kind("a server acts as leader of a term", "{leader} is leader in term {term}", "good", "leadership"),

@@ -4,7 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from raft_dissect.cluster.facts import Absence, AddressChange, ConfigurationFact, PathEvent, Silence, Snapshot
+from raft_dissect.cluster.facts import (
+    Absence,
+    AddressChange,
+    ConfigurationFact,
+    Election,
+    PathEvent,
+    Refusal,
+    Silence,
+    Snapshot,
+)
 from raft_dissect.events import ClusterEvent
 from raft_dissect.events.kinds import ConnectionChange, VoterCount
 from raft_dissect.report.events.text import EventText
@@ -20,7 +29,8 @@ VOTERS = VoterCount(3, 1, 2, (1, 2))
 SNAPSHOT = Snapshot(1, 2, 2, 77, 2, 2048, AT, AT, AT, "installed")
 PATH = ConnectionChange(1, "10.0.0.2", PathEvent("unanswered", 1, AT, AT, None))
 CONFIGURATION = ConfigurationFact(9, 2, (ConfigurationServer(4, "10.0.0.4:9000", 1),), "added", AT, False, AT)
-
+ELECTION = Election(4, 1, False, (2, 3, 4), (2, 4), (), (), "won", 0.1, "heartbeats_absent", AT)
+SPLIT = ELECTION._replace(outcome="split", granted=(), refused=(Refusal(3, "already_voted"),))
 MOVED = AddressChange(3, "10.0.0.3:9000", "db3:9000", 9, AT, AT)
 
 
@@ -39,6 +49,13 @@ def sentence(kind: str, fact: object) -> str:
         ("quorum_lost", VOTERS, "quorum lost: 1/3 voters reachable, 2 needed"),
         ("quorum_back", VOTERS._replace(up=2), "quorum restored: 2/3 voters reachable"),
         ("connection_unanswered", PATH, "connection attempt from server 1 to server 10.0.0.2 timed out"),
+        ("election_ended", ELECTION, "server 1 won the election for term 4; servers 2, 4 voted for it"),
+        (
+            "election_ended",
+            SPLIT,
+            "server 1 lost the election for term 4 in a split vote; server 3 refused (already voted)",
+        ),
+        ("configuration", CONFIGURATION, "configuration at index 9 (a server was added): voter 4"),
         ("configuration_rolled_back", CONFIGURATION, "configuration at index 9 rolled back: voter 4"),
         (
             "address_changed",

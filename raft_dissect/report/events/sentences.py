@@ -18,7 +18,7 @@ from raft_dissect.util.escape import visible
 from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from raft_dissect.cluster.facts import Refusal, ServerName
     from raft_dissect.events.kinds import Kind
@@ -29,6 +29,14 @@ _SERVERS = ("server", "sender", "receiver", "leader", "follower", "candidate", "
 _REASONS = words.REASONS | {"unknown": "reason unknown"}
 """Unlike a table, a sentence has no heading that says what is unknown."""
 _WORDS: dict[str, Mapping[Any, str]] = {
+    "change": {
+        "bootstrap": "bootstrap",
+        "added": "a server was added",
+        "promoted": "a server was promoted",
+        "demoted": "a server was demoted",
+        "removed": "a server was removed",
+        "several": "several changes",
+    },
     "election_cause": words.ELECTION_CAUSES | {"unknown": "cause unknown"},
     "ended_by": words.LEADER_ENDS,
     "pre_vote": {True: "pre-vote", False: "vote"},
@@ -49,11 +57,11 @@ class Sentences:
         self._names = names
         self._formats: dict[str, Callable[[Any], str]] = {
             **dict.fromkeys(_SERVERS, self._server),
-            **dict.fromkeys(("requests", "granted"), lambda voters: str(len(voters))),
             **{name: known.__getitem__ for name, known in _WORDS.items()},
             "addresses": lambda addresses: " ".join(filter(is_place, addresses)),
             "bytes": size,
             "entries": lambda count: counted(count, "entry"),
+            "granted": self._servers,
             "name": names.short,
             "refused": self._refusals,
             "rejections": lambda count: counted(count, "rejection"),
@@ -85,6 +93,9 @@ class Sentences:
     def _server(self, name: ServerName) -> str:
         return f"server {self._names.short(name)}"
 
+    def _servers(self, names: Sequence[ServerName]) -> str:
+        return f"server{'s' * (len(names) > 1)} {', '.join(map(self._names.short, names))}"
+
     def _members(self, servers: Iterable[ConfigurationServer]) -> str:
         by_role: dict[str | int, list[str]] = {}
         for server in servers:
@@ -93,4 +104,4 @@ class Sentences:
 
     def _refusals(self, refusals: Iterable[Refusal]) -> str:
         reasons = {refusal.voter: refusal.reason for refusal in refusals}
-        return "".join(f"; {self._server(voter)}: {_REASONS[reason]}" for voter, reason in reasons.items())
+        return "".join(f"; {self._server(voter)} refused ({_REASONS[reason]})" for voter, reason in reasons.items())
