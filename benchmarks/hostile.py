@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 
     from traffic import Packets
 
-_STRANGER = 9
-"""The server that the hostile traffic claims to be."""
+_HOSTILE_ID = 9
+"""The id of the server that the hostile traffic claims to be."""
 _SEGMENTS = 25_000
 """Segments per stream that are never completed."""
 
@@ -31,7 +31,7 @@ class Hostile(NamedTuple):
 
 def half_open(scale: float) -> Packets:
     """A thousand connections per unit of scale that are never established, or never finish their handshake."""
-    opening = handshake(_STRANGER)
+    opening = handshake(_HOSTILE_ID)
     for number in range(int(1000 * scale)):
         flow = Flow(bytes((10, 1, number >> 8 & 255, number & 255)), host_of(LEADER), 20_000 + number % 40_000, number)
         yield flow.syn(), 0
@@ -52,7 +52,7 @@ def never_ending(scale: float) -> Packets:
     for number in range(max(1, int(4 * scale))):
         flow = Flow(bytes((10, 2, 0, number & 255)), host_of(LEADER), 20_000 + number, 1000 * number)
         yield flow.syn(), 0
-        yield flow.packet(handshake(_STRANGER)), 0
+        yield flow.packet(handshake(_HOSTILE_ID)), 0
         flows.append(flow)
     for turn in range(int(min(1, 4 * scale) * _SEGMENTS)):
         for number, flow in enumerate(flows):
@@ -66,9 +66,9 @@ def never_ending(scale: float) -> Packets:
 
 def huge(scale: float) -> Packets:
     """One snapshot of 50 MB per scale."""
-    flow = Flow(host_of(_STRANGER), host_of(LEADER), 20_000, 77)
+    flow = Flow(host_of(_HOSTILE_ID), host_of(LEADER), 20_000, 77)
     yield flow.syn(), 0
-    yield flow.packet(handshake(_STRANGER)), 0
+    yield flow.packet(handshake(_HOSTILE_ID)), 0
     block = random.Random(3).randbytes(1_000_000)
     for number, data in enumerate(snapshot(1, block, int(50_000_000 * scale), MSS)):
         yield flow.packet(data), number == 0

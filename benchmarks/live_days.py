@@ -38,7 +38,7 @@ class _Watcher(View):
         self._cpu = time.process_time()
 
     def tick(self, snapshot: LiveState) -> None:
-        """Count."""
+        """Count a tick."""
         self._ticks += 1
         if self._ticks % self._part:
             return
@@ -59,7 +59,7 @@ class _Watcher(View):
 
 
 def main() -> None:
-    """Go through the days."""
+    """Simulate the days."""
     minutes = round(float(sys.argv[1]) * _MINUTES)
     packets = days(minutes)
     watcher = _Watcher((minutes - 1) * _TICKS_PER_MINUTE // _SAMPLES)

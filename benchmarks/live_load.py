@@ -88,7 +88,7 @@ class Run(NamedTuple):
     delays: tuple[float, ...]
     """Seconds from the packets of each probe connection to its event."""
     late: int
-    """Lines that say that the analysis is behind."""
+    """Lines that report that the analysis is lagging."""
     drained: float
     """Seconds from the end of the load until the analysis had nothing left to do."""
     gaps: int
@@ -110,7 +110,7 @@ class Run(NamedTuple):
     @property
     def peak(self) -> int:
         """Peak memory, including the ring."""
-        return max(one.resident for one in self.samples)
+        return max(sample.resident for sample in self.samples)
 
 
 class Live:
@@ -138,7 +138,7 @@ class Live:
         self._sampler = threading.Thread(target=self._sample)
 
     def begin(self) -> None:
-        """The load begins."""
+        """Mark the start of the load."""
         self._begun = time.monotonic()
         self._cpu = self.cpu()
         self._sampler.start()

@@ -176,7 +176,7 @@ def _relieve(session: int) -> None:
 
 
 def _sample(process: subprocess.Popen[bytes], until: float) -> tuple[int, float]:
-    """Return the peak memory and the CPU seconds at a monotonic time, at the exit, or once memory is out of hand."""
+    """Return the peak memory and the CPU seconds at a monotonic time, at the exit, or once memory use runs away."""
     peak, cpu = 0, 0.0
     while process.poll() is None and time.monotonic() < until and peak < _KILL_RESIDENT:
         fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
@@ -186,7 +186,7 @@ def _sample(process: subprocess.Popen[bytes], until: float) -> tuple[int, float]
 
 
 def _status(pid: int, name: str) -> int:
-    """A number of /proc/PID/status; 0 if a process that has exited lacks it."""
+    """A numeric field of /proc/PID/status; 0 if the process has exited and lacks it."""
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     return next((int(line.split()[1]) for line in lines if line.startswith(f"{name}:")), 0)
 

@@ -75,7 +75,7 @@ def measure(readers: Iterable[Reader], capture: Capture, rounds: int, patience: 
                 continue
             print(f"{capture.name}, scale {capture.scale:g}: {name}", file=sys.stderr)
             took = _run(reader, capture.path, patience)
-            best[name] = min(took, best.get(name, took), key=lambda one: one.cpu)
+            best[name] = min(took, best.get(name, took), key=lambda run: run.cpu)
     return best
 
 

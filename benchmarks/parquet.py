@@ -39,7 +39,9 @@ def cost(rounds: int, folder: Path, *arguments: object) -> Cost:
         if process.returncode:
             raise SystemExit(f"failed: {arguments}")
         usages.append(usage)
-    return Cost(min(one.ru_utime + one.ru_stime for one in usages), max(one.ru_maxrss for one in usages) * 1024 / 1e6)
+    return Cost(
+        min(usage.ru_utime + usage.ru_stime for usage in usages), max(usage.ru_maxrss for usage in usages) * 1024 / 1e6
+    )
 
 
 def main() -> int:
@@ -54,7 +56,7 @@ def main() -> int:
         export = ("-m", "raft_dissect", "messages", "--parquet", folder)
         imported, start = cost(rounds, folder, "-c", "import pyarrow"), cost(rounds, folder, *export, _TINY)
         print(f"import pyarrow: {imported.megabytes:.0f} MB; start-up of the export: {start.seconds:.2f} s")
-        for capture in (make(one, _SCALES[one], folder) for one in options.captures or _SCALES):
+        for capture in (make(kind, _SCALES[kind], folder) for kind in options.captures or _SCALES):
             report = cost(rounds, folder, "-m", "raft_dissect", "report", capture.path)
             parquet, file = cost(rounds, folder, *export, capture.path), folder / "messages.parquet"
             rows = int(subprocess.check_output([sys.executable, "-c", _COUNT, file]))

@@ -107,7 +107,7 @@ def days(count: float) -> Timed:
 
 
 def storm(elections: int) -> Timed:
-    """One leader after the other, each for a second."""
+    """A rapid series of leaders, each for a second."""
     peers = _Peers()
     for number in range(elections):
         yield from peers.elect(number % 3 + 1)
@@ -116,7 +116,7 @@ def storm(elections: int) -> Timed:
 
 
 def connections(count: int) -> Timed:
-    """A follower loses its connections to the leader and back every two seconds."""
+    """A follower loses its connections to and from the leader every two seconds."""
     peers = _Peers()
     yield from peers.elect(1)
     for _ in range(count // 2):

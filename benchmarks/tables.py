@@ -44,16 +44,16 @@ def _ratio(base: Measure, measure: Measure) -> str:
 def of_captures(measured: Sequence[Measured], form: Ours) -> str:
     """The cost of our commands for each capture in one build, and how it scales."""
     rows = []
-    for one in measured:
-        base, ours = one.measures[TSHARK], [one.measures[our_name(command, form.label)] for command in COMMANDS]
+    for result in measured:
+        base, ours = result.measures[TSHARK], [result.measures[our_name(command, form.label)] for command in COMMANDS]
         rows.append(
             (
-                one.capture.name,
-                f"{one.capture.messages:,}",
+                result.capture.name,
+                f"{result.capture.messages:,}",
                 _seconds(base),
                 *(_beside(base, each) for each in ours),
                 _megabytes(max(each.peak for each in ours)),
-                f"{max(_growth(one, our_name(command, form.label)) for command in COMMANDS):.1f} x",
+                f"{max(_growth(result, our_name(command, form.label)) for command in COMMANDS):.1f} x",
             )
         )
     head = ("capture", "messages", "tshark", *(f"`{command}`" for command in COMMANDS), "peak MB", "growth")
@@ -65,10 +65,10 @@ def _beside(base: Measure, measure: Measure) -> str:
     return f"{_seconds(measure)} ({_ratio(base, measure)} x)" if measure.finished else _seconds(measure)
 
 
-def _growth(one: Measured, name: str) -> float:
+def _growth(result: Measured, name: str) -> float:
     """The time per byte of the larger capture, relative to the smaller."""
-    larger, smaller = one.measures[name], one.before[name]
-    return (larger.cpu / one.capture.size) / (smaller.cpu / one.smaller.size)
+    larger, smaller = result.measures[name], result.before[name]
+    return (larger.cpu / result.capture.size) / (smaller.cpu / result.smaller.size)
 
 
 def of_readers(capture: Capture, measures: Measures) -> str:
@@ -77,11 +77,11 @@ def of_readers(capture: Capture, measures: Measures) -> str:
     rows = [
         (
             name,
-            _seconds(one),
-            _ratio(base, one),
-            _megabytes(one.peak),
-            "-" if one.found is None else f"{one.found:,} of {capture.captured:,}",
+            _seconds(measure),
+            _ratio(base, measure),
+            _megabytes(measure.peak),
+            "-" if measure.found is None else f"{measure.found:,} of {capture.captured:,}",
         )
-        for name, one in measures.items()
+        for name, measure in measures.items()
     ]
     return table(("reader", "CPU s", "times tshark", "peak MB", "messages found"), rows)

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 _ATTEMPTS = 3
 _STAGGER_SECONDS = 4
-"""Between the starts of the first recordings, because forming a cluster is their most expensive part."""
+"""Delay between the starts of the first recordings, because forming a cluster is their most expensive part."""
 _MEMORY = "/dev/shm"
 """Where the servers keep their data: one disk for dozens of servers would be a fault of its own."""
 
@@ -49,7 +49,7 @@ def record_all(plans: Sequence[Plan], folder: Path, jobs: int) -> int:
 
 
 def _ordered(plans: list[Plan], jobs: int) -> list[Plan]:
-    """Begin with a round of the commonest product. The rest stay mixed, since many LXD clusters at once cost most."""
+    """Start with a round of the most common product. The rest stay mixed, since concurrent LXD clusters cost most."""
     first = [plan for plan in plans if plan.product == PRODUCTS[0]][:jobs]
     return first + [plan for plan in plans if plan not in first]
 

@@ -38,7 +38,7 @@ def false_in_situation(scene: Scene, finding: Json) -> Iterator[str]:
 
 
 def false_absence(scene: Scene, absence: Json, until: float | None = None) -> Iterator[str]:
-    """The same for a missing server of `health` or `events`. An unknown `kind` only claims that it is missing."""
+    """Like `false_cause`, for a missing server in `health` or `events`. An unknown `kind` claims no cause."""
     member = scene.timeline.member(absence["server"])
     if member is None:
         return

@@ -48,7 +48,7 @@ NETWORK = (frozenset(_BASIC) - EXITS - {"hang"}) | {name for name, cls in SITUAT
 """Faults that look the same from both ends of a link, so that the victim may suspect its peers."""
 
 LINK_KINDS = frozenset({"firewall", "partition", "lost_one_way", "large_packets_lost", "retransmissions"})
-"""Findings about a link. One of their servers must be a victim; of other findings, the first server."""
+"""Findings about a link, in which any server may be the victim. In other findings, the victim must come first."""
 CAUSE_KINDS = frozenset(
     {"server_moved", "two_hosts", "own_address"}.union(*(cause.naming | cause.symptoms for cause in _BASIC.values()))
 )
@@ -65,7 +65,7 @@ SITUATION_KINDS = frozenset({"handshakes_aborted", "connection_pileup", "blockin
 UNRESPONSIVE = Cause(
     frozenset({"server_unresponsive", "silent_follower"}), frozenset(), r"unresponsive|respond|silent|silence"
 )
-"""What names a fault where the capture cannot show whether the process or the network failed."""
+"""The kinds that name a fault if the capture cannot show whether the process or the network failed."""
 NEED_THE_WIRE = frozenset({"server_hung", "server_gone", "firewall"})
 """Claims about TCP acknowledgements, ARP or ICMP, which `--process` alone does not see."""
 
@@ -76,4 +76,4 @@ ABSENCE_KINDS = {
     "cut_off": "partition",
     "unresponsive": "server_unresponsive",
 }
-"""The finding that says the same as each `kind` of a missing server in `health` and `events`."""
+"""The finding that corresponds to each `kind` of a missing server in `health` and `events`."""

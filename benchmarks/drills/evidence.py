@@ -83,7 +83,7 @@ def _is_evident_at_victim(scene: Scene, fault: Fault) -> bool:
 
 
 def _is_evident_at_peer(scene: Scene, fault: Fault) -> bool:
-    """The leader sends to every replica, a candidate to every voter, and every replica hears the leader."""
+    """The leader sends to every replica, a candidate to every voter, and every replica receives from the leader."""
     timeline, member = scene.timeline, scene.view.member
     if timeline.tolerance(scene.view.end) < 0:
         is_voter = bool(set(fault.victims) & set(timeline.roles(scene.view.end).voters))

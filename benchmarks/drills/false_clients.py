@@ -1,4 +1,4 @@
-"""Check what the output says of clients against what the clients of the drill experienced."""
+"""Check the output's claims about clients against what the clients of the drill experienced."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from benchmarks.drills.scene import Json, Scene
 
 _STILL_SECONDS = 10.0
-"""How long after a client's last failure the output may say that it still fails: a timeout and an idle interval."""
+"""How long after a client's last failure the output may report it as failing: a timeout and an idle interval."""
 
 
 def false_client_claims(scene: Scene, finding: Json, until: float | None = None) -> Iterator[str]:
@@ -57,13 +57,13 @@ def _is_listed(scene: Scene, kind: str) -> bool:
 
 
 def _former_leaders(scene: Scene) -> set[int]:
-    """Those that led before a fault or during it, unless they led throughout."""
+    """The members that led before or during a fault, unless they led throughout."""
     begin, end = scene.faults[0].start - SLACK_SECONDS, scene.view.end
     return set() if scene.timeline.steady_leader(begin, end) else scene.timeline.named_leaders(begin, end)
 
 
 def _was_leaderless(scene: Scene, begin: float) -> bool:
-    """Without a leader every write fails, also those of the product itself, which the truth does not list."""
+    """Without a leader every write fails, including the product's own, which the truth does not list."""
     return any(scene.timeline.leader(moment) is None for moment in moments(begin, scene.now))
 
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 _CLAIMS_QUORUM = re.compile(r"can bear|more may fail|can tolerate|more failures? (loses|would lose)", re.IGNORECASE)
 _NOTICE_SECONDS = 10.0
-"""How long the output may go on calling a server up after it stopped sending."""
+"""How long the output may keep reporting a server as up after it stopped sending."""
 
 
 def falsehoods(scene: Scene, output: Output) -> list[str]:

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from benchmarks.drills.verdict import Verdict
 
 REQUIRED_SHARE = 0.98
-"""Of the views that hold the evidence, those in which the cause must be named."""
+"""The share of the views with evidence in which the cause must be named."""
 _COLUMNS = ("views", "hold the evidence", "named", "false")
 _SOURCES = {"wire": "tcpdump", "process": "`--process`", "process+wire": "`--process -i`"}
 Row = tuple[str, str, str]

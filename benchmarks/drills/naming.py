@@ -42,7 +42,9 @@ def _names(scene: Scene, fault: Fault, finding: Json) -> bool:
     if finding["kind"] == "process_exited" and not scene.situation:
         return sees_own_exit(scene, fault)
     accepted, patterns = _accepted(scene, fault)
-    effects = [one for one in finding["effects"] if finding["kind"] == "no_leader" or one["kind"] in CONSEQUENCE_KINDS]
+    effects = [
+        effect for effect in finding["effects"] if finding["kind"] == "no_leader" or effect["kind"] in CONSEQUENCE_KINDS
+    ]
     has_kind = bool(accepted & {finding["kind"], *(effect["kind"] for effect in effects)})
     has_words = finding["kind"] in NO_QUORUM_KINDS and any(re.search(words, finding["text"]) for words in patterns)
     return (has_kind or has_words) and _is_about(scene, fault, finding)

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 _SPINNERS = 3
 _NICE = 10
-"""Of the members and of the busy loops that compete with them, so that other programs keep their share."""
+"""The nice value of the members and of the competing busy loops, so that other programs keep their share."""
 _SPIN = 'while [ "$SECONDS" -lt "$0" ]; do :; done'
 
 

@@ -32,14 +32,14 @@ if TYPE_CHECKING:
     from benchmarks.drills.truth import Fault
 
 _LATE_SECONDS = 15
-"""From the first fault to the start of the late views."""
+"""Time from the first fault to the start of the late views."""
 _TARDY_SECONDS = 12
 """How long `live` may take to start, so that a late view still lasts long enough."""
 _LATE_VIEW_SECONDS = 30
 _AFTER_SECONDS = 48
-"""From the first fault to the end of the recording, at least."""
+"""Minimum time from the first fault to the end of the recording."""
 _SETTLE_SECONDS = 15
-"""From the end of the last fault that ends to the end of every view, at least."""
+"""Minimum time from the end of the last temporary fault to the end of every view."""
 _LAST_POLL_SECONDS = 3
 _POLL_GAP_SECONDS = 5
 """A member that has not answered for longer begins a new claim."""

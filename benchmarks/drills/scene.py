@@ -57,7 +57,7 @@ class Scene:
         return min([self.view.end, *ends])
 
     def faults_of(self, member: int, until: float | None = None) -> list[Fault]:
-        """The faults that a member has had, also those that are over."""
+        """The faults that a member has had, including those that are over."""
         return [fault for fault in self.faults if member in fault.victims and fault.start <= (until or self.view.end)]
 
     def sees_start(self, fault: Fault) -> bool:

@@ -37,7 +37,7 @@ class Impact(Enum):
 
 
 class Situation:
-    """The base class does nothing, and stands in where a drill has no situation."""
+    """The base class does nothing, and is the default for a drill without a situation."""
 
     name: ClassVar[str] = ""
     """For `--fault`, and the `kind` of the fault in the truth. Classes without one are abstract."""

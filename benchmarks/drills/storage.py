@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 _SIZE = 48 << 20
 """Enough for three preallocated segments of 8 MiB and a few closed ones."""
 _MARGIN = 16384
-"""Left allocated behind the end of a segment, for entries that are being written."""
+"""Bytes left allocated after the end of a segment, for entries that are being written."""
 
 
 @contextmanager

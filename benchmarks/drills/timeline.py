@@ -49,7 +49,7 @@ class Timeline:
         self._numbers |= {str(fault.new_id): fault.victims[0] for fault in truth.faults if fault.new_id}
 
     def member(self, name: object) -> int | None:
-        """The member that the output means by an id, a name or an address."""
+        """The member that an id, a name or an address in the output refers to."""
         return self._numbers.get(str(name)) or self._numbers.get(str(name).rpartition(":")[0])
 
     def mentioned(self, text: str) -> set[int]:
@@ -84,7 +84,7 @@ class Timeline:
         return roles.member if is_current and is_able else None
 
     def named_leaders(self, begin: float, end: float) -> set[int]:
-        """Every member that any member took for the leader during an interval, or may have while none answered."""
+        """Every member that was named as leader during an interval, or could have been while no member answered."""
         named = {claim.leader for claim in self._claims(begin, end) if claim.leader is not None}
         return named.union(*(self._unobserved_leaders(moment) for moment in moments(begin, end)))
 
@@ -109,7 +109,7 @@ class Timeline:
         return leaders.pop() if len(leaders) == 1 else None
 
     def _unobserved_leaders(self, moment: float) -> set[int]:
-        """The leaders that were named next before and after a gap. LXD's API may stall long after an election."""
+        """The leaders that were named just before and just after a gap. LXD's API may stall long after an election."""
         covering = self._claims(moment, moment)
         if any(claim.leader == claim.member or claim.leader is None for claim in covering):
             return set()

@@ -30,7 +30,7 @@ class Fault:
     victims: list[int]
     start: float
     in_effect: float
-    """When inflicting it was complete; for a clean stop, when the process had exited."""
+    """When the fault took full effect; for a clean stop, when the process had exited."""
     end: float | None = None
     mutual: bool = False
     """See `Step.mutual`."""

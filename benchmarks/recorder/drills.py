@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
     from benchmarks.drills.truth import View
 
-_FAULTS = (*(name for name in SCENARIOS if name != "none"), *(name for name, one in SITUATIONS.items() if one.naming))
+_FAULTS = (*(name for name in SCENARIOS if name != "none"), *(name for name, cls in SITUATIONS.items() if cls.naming))
 _WHOLE = "whole.pcapng"
 _ATTEMPTS = 2
 

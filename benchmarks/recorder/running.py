@@ -111,7 +111,7 @@ def dumped_packets(folder: Path) -> int:
 
 @contextmanager
 def writing(cluster: GoCluster, size: int, pause: float) -> Iterator[None]:
-    """Overwrite a row with so many random bytes, with so many seconds between the writes."""
+    """Keep overwriting a row with random bytes, at the given size and interval."""
     leader, done = cluster.servers[cluster.wait_for_leader()], threading.Event()
 
     def write() -> None:

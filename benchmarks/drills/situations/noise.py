@@ -33,7 +33,9 @@ class _Noise(Situation):
         return ["-retry"]
 
     def confirm(self, fault: Fault) -> str:
-        if any(one.leader != self.leader for one in self.cluster.answers(self.leader) if one.time > fault.start):
+        if any(
+            answer.leader != self.leader for answer in self.cluster.answers(self.leader) if answer.time > fault.start
+        ):
             raise OSError("the leader changed")
         for host in self.cluster.network.hosts:
             errors = [write.error for write in self.cluster.writes(host) if write.time > fault.start and write.error]
