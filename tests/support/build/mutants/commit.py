@@ -31,14 +31,14 @@ def commits_beyond_its_log(dialogue: Transcript) -> Utterance:
 
 @mutant("CM-01", "s1-cowsql-0.22.1.pcap", after=6)
 @mutant("CM-01", "s1-canon-0.18.1.pcap", after=6)
-def commits_what_it_will_have(dialogue: Transcript) -> Utterance:
+def commits_a_future_entry(dialogue: Transcript) -> Utterance:
     """A leader claims once that an entry is committed, and appends that entry a little later."""
     entries = dialogue.all("AppendEntries", entries=1)
     return entries[3].set(leader_commit=ends(entries[3]) + 5)
 
 
 @mutant("CM-01", "s1-cowsql-0.22.1.pcap", after=6)
-def commits_what_it_has_not(dialogue: Transcript) -> Utterance:
+def commits_a_future_entry_in_a_heartbeat(dialogue: Transcript) -> Utterance:
     """A heartbeat claims that an entry is committed, and the leader appends that entry a little later."""
     beat = dialogue.find("AppendEntries", 20, n_entries=0)
     return beat.set(leader_commit=ends(beat) + 5)
@@ -90,7 +90,7 @@ def commits_before_an_entry_of_its_own(dialogue: Transcript) -> Utterance:
 
 
 @mutant("CM-05", PARTITIONS, before=4)
-def commits_over_other_entries(dialogue: Transcript) -> Utterance:
+def commits_conflicting_entries(dialogue: Transcript) -> Utterance:
     """A heartbeat after entry 12 with commit index 13 goes to a server that has a different entry 13."""
     exposed = dialogue.find("AppendEntries", term=3, receiver=1, where=lambda each: each.fields["leader_commit"] > 12)
     return exposed.set_entries([])

@@ -60,4 +60,4 @@ def mutant(rule: str, capture: str, *, before: float = 2, after: float = 0.1) ->
 
 def declared() -> Iterable[Mutant]:
     """All that were declared so far, in the order of the catalogue."""
-    return sorted(_declared, key=lambda one: _ORDER[one.rule])
+    return sorted(_declared, key=lambda case: _ORDER[case.rule])

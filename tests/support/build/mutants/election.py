@@ -27,7 +27,7 @@ def refusal(dialogue: Transcript, number: int) -> Utterance:
 
 
 @mutant("EL-01", CANONICAL)
-def leads_beside_another(dialogue: Transcript) -> Utterance:
+def leads_in_another_leaders_term(dialogue: Transcript) -> Utterance:
     """A follower sends its leader a heartbeat of the leader's own term."""
     beat = dialogue.find("AppendEntries", 20, n_entries=0)
     return dialogue.duplicate(beat, sender=beat.receiver, receiver=beat.sender)
@@ -52,7 +52,7 @@ def votes_for_a_shorter_log(dialogue: Transcript) -> Utterance:
 
 
 @mutant("EL-05", CUT_OFF)
-def tells_voters_different_things(dialogue: Transcript) -> Utterance:
+def sends_inconsistent_vote_requests(dialogue: Transcript) -> Utterance:
     """A candidate reports last index 28 to its first voter, and 29 to the second."""
     return dialogue.find("RequestVote", sender=2, receiver=3, term=3).set(last_log_index=29)
 
@@ -65,13 +65,13 @@ def votes_in_another_term(dialogue: Transcript) -> Utterance:
 
 
 @mutant("EL-06", NO_PRE_VOTE, after=1)
-def votes_though_nobody_asked(dialogue: Transcript) -> Utterance:
+def votes_without_a_request(dialogue: Transcript) -> Utterance:
     """A voter grants its vote in its own term, in which the candidate has not requested it."""
     return refusal(dialogue, 39).set(vote_granted=1)
 
 
 @mutant("EL-07", DQLITE, after=3)
-def stands_without_pre_votes(dialogue: Transcript) -> Utterance:
+def campaigns_despite_refused_pre_votes(dialogue: Transcript) -> Utterance:
     """All pre-votes of term 2 are refused, but the candidate requests votes anyway."""
     for vote in dialogue.all("RequestVoteResult", vote_granted=1, pre_vote=1, term=2):
         vote.set(vote_granted=0)
@@ -79,7 +79,7 @@ def stands_without_pre_votes(dialogue: Transcript) -> Utterance:
 
 
 @mutant("EL-07", PRE_VOTE, before=8, after=8)
-def stands_at_once(dialogue: Transcript) -> Utterance:
+def campaigns_without_a_pre_vote(dialogue: Transcript) -> Utterance:
     """A follower whose leader is gone requests votes for term 3 without a pre-vote."""
     for message in dialogue.all(pre_vote=1, term=3):
         dialogue.drop(message)
@@ -96,13 +96,13 @@ def disrupts_its_leader(dialogue: Transcript) -> Utterance:
 
 
 @mutant("EL-09", PRE_VOTE)
-def deserts_its_leader(dialogue: Transcript) -> Utterance:
+def grants_a_pre_vote_despite_a_leader(dialogue: Transcript) -> Utterance:
     """A follower that has just answered its leader grants a pre-vote."""
     return dialogue.find("RequestVoteResult", sender=5, receiver=2, pre_vote=1, term=7).set(vote_granted=1)
 
 
 @mutant("EL-10", MEMBERS)
-def votes_though_it_is_no_voter(dialogue: Transcript) -> Utterance:
+def votes_as_a_standby(dialogue: Transcript) -> Utterance:
     """Configuration 335 makes server 5 a standby instead of removing server 3, is committed, and 5 votes."""
     change = [wire.ConfigurationServer(id_, f"10.77.77.{id_}:9001", role) for id_, role in ((2, 1), (3, 1), (5, 0))]
     for message in dialogue.all(entries=1, prev_log_index=334):
@@ -118,7 +118,7 @@ def votes_though_it_is_no_voter(dialogue: Transcript) -> Utterance:
 
 
 @mutant("EL-10", MEMBERS, before=30, after=4)
-def asks_a_standby(dialogue: Transcript) -> Utterance:
+def requests_a_vote_from_a_standby(dialogue: Transcript) -> Utterance:
     """A candidate requests a vote from server 5, which its latest configuration has made a standby."""
     change = [wire.ConfigurationServer(id_, f"10.77.77.{id_}:9001", role) for id_, role in ((2, 1), (3, 1), (5, 0))]
     for message in dialogue.all(entries=1, prev_log_index=334):
@@ -155,7 +155,7 @@ def refuses_twice(dialogue: Transcript) -> Utterance:
 
 
 @mutant("EL-12", CUT_OFF)
-def leads_without_what_is_committed(dialogue: Transcript) -> Utterance:
+def leads_without_a_committed_entry(dialogue: Transcript) -> Utterance:
     """A candidate that lacks the committed entry 177 gets the former leader's vote, and leads."""
     vote = dialogue.find("RequestVoteResult", sender=3, receiver=1, term=11).set(vote_granted=1)
     fields = {"term": 11, "prev_log_index": 105, "prev_log_term": 2, "leader_commit": 105}
@@ -164,7 +164,7 @@ def leads_without_what_is_committed(dialogue: Transcript) -> Utterance:
 
 
 @mutant("EL-13", MEMBERS, before=4)
-def jumps_ahead(dialogue: Transcript) -> Utterance:
+def skips_terms(dialogue: Transcript) -> Utterance:
     """A candidate asks for votes in term 5000 instead of term 5, and is refused in that term."""
     asked = dialogue.find("RequestVote", term=5)
     for message in dialogue.all(where=lambda each: each.fields["term"] == 5):

@@ -44,7 +44,7 @@ def rewritten(dialogue: Transcript, **entry: Any) -> Utterance:
 
 
 @mutant("ENC-01", COWSQL)
-def has_a_type_that_does_not_exist(dialogue: Transcript) -> Utterance:
+def has_an_unknown_type(dialogue: Transcript) -> Utterance:
     """A result has type 200."""
     return dialogue.find("AppendEntriesResult", 5).patch(0, b"\xc8")
 
@@ -101,13 +101,13 @@ def counts_fewer_entries_than_it_has(dialogue: Transcript) -> Utterance:
 
 
 @mutant("ENC-04", CANONICAL)
-def has_an_entry_of_no_type(dialogue: Transcript) -> Utterance:
+def has_an_unknown_entry_type(dialogue: Transcript) -> Utterance:
     """An entry has type 9 wherever it is sent."""
     return rewritten(dialogue, type=9)
 
 
 @mutant("ENC-05", COWSQL)
-def has_less_behind_its_header_than_it_says(dialogue: Transcript) -> Utterance:
+def understates_an_entry_size(dialogue: Transcript) -> Utterance:
     """An entry of 64 bytes has a size of 56 in its header, wherever it is sent."""
     message = dialogue.find(entries=1, where=lambda each: len(each.payload) == 64)
     for each in dialogue.all(entries=1, where=lambda each: each.entries[0] == message.entries[0]):
@@ -117,7 +117,7 @@ def has_less_behind_its_header_than_it_says(dialogue: Transcript) -> Utterance:
 
 
 @mutant("ENC-06", CANONICAL)
-def has_entries_off_their_places(dialogue: Transcript) -> Utterance:
+def has_unaligned_entries(dialogue: Transcript) -> Utterance:
     """The first of two entries has 12 bytes, so receivers look for the second at the wrong offset."""
     first = rewritten(dialogue, data=bytes(12))
     following, position = wherever(dialogue, first.fields["prev_log_index"] + 2, first.fields["term"])[0]
@@ -125,7 +125,7 @@ def has_entries_off_their_places(dialogue: Transcript) -> Utterance:
 
 
 @mutant("ENC-07", COWSQL)
-def sends_what_was_in_memory(dialogue: Transcript) -> Utterance:
+def leaks_memory(dialogue: Transcript) -> Utterance:
     """The unused bytes at the end of a heartbeat hold a small number."""
     return dialogue.find("AppendEntries", 3, n_entries=0).patch(-8, b"1")
 
@@ -137,19 +137,19 @@ def has_the_version_of_a_longer_form(dialogue: Transcript) -> Utterance:
 
 
 @mutant("ENC-08", COWSQL)
-def has_a_version_where_there_is_none(dialogue: Transcript) -> Utterance:
+def has_an_unexpected_version(dialogue: Transcript) -> Utterance:
     """A heartbeat has version 2."""
     return dialogue.find("AppendEntries", 5, n_entries=0).patch(2, b"\x02")
 
 
 @mutant("ENC-09", COWSQL)
-def votes_neither_yes_nor_no(dialogue: Transcript) -> Utterance:
+def has_a_non_boolean_vote(dialogue: Transcript) -> Utterance:
     """vote_granted is 256."""
     return dialogue.find("RequestVoteResult", vote_granted=1).set(vote_granted=256)
 
 
 @mutant("ENC-09", COWSQL)
-def has_a_flag_that_does_not_exist(dialogue: Transcript) -> Utterance:
+def has_an_unknown_flag(dialogue: Transcript) -> Utterance:
     """Bit 2 of the flags of a vote request is set."""
     return dialogue.find("RequestVote").patch(16 + 32, b"\x04")
 
@@ -169,13 +169,13 @@ def has_a_barrier_of_16_bytes(dialogue: Transcript) -> Utterance:
 
 
 @mutant("ENC-11", COWSQL)
-def has_a_change_that_is_no_configuration(dialogue: Transcript) -> Utterance:
+def has_an_invalid_configuration_entry(dialogue: Transcript) -> Utterance:
     """An entry is a change with 64 zero bytes wherever it is sent."""
     return rewritten(dialogue, type=table.CHANGE, data=bytes(64))
 
 
 @mutant("ENC-12", SNAPSHOT)
-def goes_on_behind_its_end(dialogue: Transcript) -> Utterance:
+def has_an_oversized_snapshot_header(dialogue: Transcript) -> Utterance:
     """The header of a snapshot has 8 bytes more than its configuration needs."""
     message = dialogue.find("InstallSnapshot")
     return resized(message, message.header + bytes(8))

@@ -76,7 +76,7 @@ def splits_the_votes(dialogue: Transcript) -> Utterance:
 
 
 @mutant("LIVE-05", OLD, before=4)
-def cannot_count_what_it_is_granted(dialogue: Transcript) -> Utterance:
+def ignores_granted_pre_votes(dialogue: Transcript) -> Utterance:
     """Server 2 loses the election of term 3.
 
     Then server 3 grants it three pre-votes for term 4, with its own term 2.
@@ -110,7 +110,7 @@ def falls_behind(dialogue: Transcript) -> Utterance:
 
 
 @mutant("LIVE-08", STABLE)
-def answers_never(dialogue: Transcript) -> Utterance:
+def never_responds(dialogue: Transcript) -> Utterance:
     """A follower votes and then acknowledges nothing, although its host sends TCP ACKs."""
     for answer in dialogue.all("AppendEntriesResult", sender=2):
         dialogue.drop(answer)
@@ -118,7 +118,7 @@ def answers_never(dialogue: Transcript) -> Utterance:
 
 
 @mutant("LIVE-09", SNAPSHOT, before=8)
-def leads_on_alone(dialogue: Transcript) -> Utterance:
+def keeps_leading_without_a_quorum(dialogue: Transcript) -> Utterance:
     """No follower answers any more, and the leader sends heartbeats for another four seconds."""
     end = prolong(dialogue, 4 * SECOND)
     last = [dialogue.find("AppendEntries", -1, receiver=receiver) for receiver in (1, 2)]
@@ -131,7 +131,7 @@ def leads_on_alone(dialogue: Transcript) -> Utterance:
 
 
 @mutant("LIVE-10", TRANSFERS, before=8)
-def changes_without_being_asked(dialogue: Transcript) -> Utterance:
+def changes_leaders_frequently(dialogue: Transcript) -> Utterance:
     """Followers take over four times in seven seconds, without a leadership transfer."""
     for handover in dialogue.all("TimeoutNow"):
         dialogue.drop(handover)

@@ -40,13 +40,13 @@ def has_an_entry_of_a_higher_term(dialogue: Transcript) -> Utterance:
 
 
 @mutant("LM-02", CANONICAL)
-def tells_the_first_follower_a_lower_term(dialogue: Transcript) -> Utterance:
+def sends_the_first_follower_a_lower_term(dialogue: Transcript) -> Utterance:
     """The same change in the earlier message, so that the correct one comes after it."""
     return batch(dialogue, receiver=1).set_entry(3, term=1)
 
 
 @mutant("LM-03", CANONICAL)
-def names_another_term_for_the_entry_before(dialogue: Transcript) -> Utterance:
+def has_a_wrong_prev_log_term(dialogue: Transcript) -> Utterance:
     """prev_log_term of a heartbeat is 1, where the leader has sent that entry with term 2."""
     return dialogue.find("AppendEntries", -3, receiver=2, n_entries=0).set(prev_log_term=1)
 
@@ -60,19 +60,19 @@ def replaces_a_committed_entry(dialogue: Transcript) -> Utterance:
 
 
 @mutant("LM-05", CANONICAL)
-def names_an_older_entry_behind_its_own(dialogue: Transcript) -> Utterance:
+def has_an_older_term_after_its_own_entries(dialogue: Transcript) -> Utterance:
     """A heartbeat names an entry of term 1 that is 1000 indexes after the leader's own entries of term 2."""
     target = dialogue.find("AppendEntries", -1, receiver=2, n_entries=0)
     return target.set(prev_log_term=1, prev_log_index=target.fields["prev_log_index"] + 1000)
 
 
 @mutant("LM-06", CANONICAL)
-def names_nothing_with_a_term(dialogue: Transcript) -> Utterance:
+def has_a_term_for_index_0(dialogue: Transcript) -> Utterance:
     """A heartbeat has prev_log_index 0 and prev_log_term 2."""
     return dialogue.find("AppendEntries", -1, receiver=2, n_entries=0).set(prev_log_index=0)
 
 
 @mutant("LM-06", CANONICAL)
-def names_an_entry_without_a_term(dialogue: Transcript) -> Utterance:
+def has_term_0_for_an_entry(dialogue: Transcript) -> Utterance:
     """A heartbeat has prev_log_term 0 and the index of an entry."""
     return dialogue.find("AppendEntries", -1, receiver=2, n_entries=0).set(prev_log_term=0)

@@ -70,7 +70,7 @@ def promotes_an_empty_server(dialogue: Transcript) -> Utterance:
 
 
 @mutant("MEM-04", MEMBERS)
-def leads_on_without_a_vote(dialogue: Transcript) -> Utterance:
+def keeps_leading_after_its_removal(dialogue: Transcript) -> Utterance:
     """A leader that has removed itself sends heartbeats for half a second after this is committed."""
     removed = dialogue.find("AppendEntries", -1, sender=3)
     wait(dialogue, dialogue.find("RequestVote", after=removed), SECOND // 2, 3, 2, 5)
@@ -80,7 +80,7 @@ def leads_on_without_a_vote(dialogue: Transcript) -> Utterance:
 
 
 @mutant("MEM-05", DQLITE)
-def asks_though_it_is_no_voter(dialogue: Transcript) -> Utterance:
+def campaigns_as_a_standby(dialogue: Transcript) -> Utterance:
     """A leader demotes a voter to standby with entry 197, and that server then requests pre-votes twice."""
     asks = dialogue.all("RequestVote")
     server = asks[0].sender
@@ -121,7 +121,7 @@ def splits_the_cluster(dialogue: Transcript) -> Utterance:
 
 
 @mutant("MEM-07", MEMBERS)
-def joins_with_an_address_of_its_own(dialogue: Transcript) -> Utterance:
+def joins_with_a_loopback_address(dialogue: Transcript) -> Utterance:
     """Server 4 is added with entry 32, and has a loopback address in this and all later configurations."""
     for each in dialogue.all("AppendEntries"):
         for number, entry in enumerate(each.entries):

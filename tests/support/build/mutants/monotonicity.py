@@ -29,7 +29,7 @@ def returns_to_an_old_term(dialogue: Transcript) -> Utterance:
 
 
 @mutant("MON-02", CANONICAL)
-def takes_back_a_commit(dialogue: Transcript) -> Utterance:
+def lowers_its_commit_index(dialogue: Transcript) -> Utterance:
     """A leader's heartbeat has a commit index that is 5 lower than the one before it."""
     beat = dialogue.find("AppendEntries", -1, receiver=2, n_entries=0)
     return beat.set(leader_commit=beat.fields["leader_commit"] - 5)
@@ -44,7 +44,7 @@ def changes_its_own_log(dialogue: Transcript) -> Utterance:
 
 
 @mutant("MON-03", CANONICAL, after=6)
-def names_what_it_has_not(dialogue: Transcript) -> Utterance:
+def claims_entries_that_it_lacks(dialogue: Transcript) -> Utterance:
     """A leader claims five more entries in TimeoutNow than it has, and continues to lead."""
     beat = dialogue.find("AppendEntries", 20, sender=3, receiver=1, n_entries=0)
     last = beat.fields["prev_log_index"] + 5
@@ -53,8 +53,8 @@ def names_what_it_has_not(dialogue: Transcript) -> Utterance:
 
 
 @mutant("MON-04", STALL, before=8)
-def has_lost_what_it_acknowledged(dialogue: Transcript) -> Utterance:
-    """A candidate that has acknowledged committed entries says that its log ends at entry 1."""
+def loses_acknowledged_entries(dialogue: Transcript) -> Utterance:
+    """A candidate that has acknowledged committed entries claims that its log ends at entry 1."""
     requests = dialogue.all("RequestVote", pre_vote=0, term=9)
     for request in requests:
         request.set(last_log_index=1, last_log_term=1)
@@ -63,7 +63,7 @@ def has_lost_what_it_acknowledged(dialogue: Transcript) -> Utterance:
 
 @mutant("MON-04", "s1-cowsql-0.22.1.pcap", after=6)
 @mutant("MON-04", CANONICAL, after=6)
-def refuses_what_it_acknowledged(dialogue: Transcript) -> Utterance:
+def rejects_acknowledged_entries(dialogue: Transcript) -> Utterance:
     """A follower that has acknowledged everything rejects a heartbeat, with a last index that is ten lower."""
     beat = dialogue.find("AppendEntries", 40, receiver=1, n_entries=0)
     last = beat.fields["prev_log_index"]
@@ -71,7 +71,7 @@ def refuses_what_it_acknowledged(dialogue: Transcript) -> Utterance:
 
 
 @mutant("MON-05", CUT_OFF, before=8)
-def takes_back_an_acknowledgement(dialogue: Transcript) -> Utterance:
+def lowers_its_acknowledged_index(dialogue: Transcript) -> Utterance:
     """A follower acknowledges entries up to 1 after it has acknowledged more."""
     answers = dialogue.all("AppendEntriesResult", rejected=0)
     answer = next(each for each in reversed(answers) if each.fields["last_log_index"] > 20)
@@ -79,14 +79,14 @@ def takes_back_an_acknowledgement(dialogue: Transcript) -> Utterance:
 
 
 @mutant("MON-05", "s1-cowsql-0.22.1.pcap", before=8, after=6)
-def takes_back_five_entries(dialogue: Transcript) -> Utterance:
+def lowers_its_acknowledged_index_by_five(dialogue: Transcript) -> Utterance:
     """A follower acknowledges five entries fewer than before, up to the end of an old request."""
     answer = dialogue.find("AppendEntriesResult", 60, sender=1)
     return answer.set(last_log_index=answer.fields["last_log_index"] - 5)
 
 
 @mutant("MON-06", CANONICAL)
-def leads_in_the_term_before(dialogue: Transcript) -> Utterance:
+def leads_in_the_previous_term(dialogue: Transcript) -> Utterance:
     """A leader of term 2 sends a heartbeat of term 1."""
     beat = dialogue.find("AppendEntries", -1, receiver=2, n_entries=0)
     return beat.set(term=1, prev_log_index=1, prev_log_term=1, leader_commit=1)

@@ -22,7 +22,7 @@ MEMBERS = "s6-canon-0.18.1.pcap"
 
 
 @mutant("REPL-01", CANONICAL, before=4)
-def refuses_what_was_never_asked(dialogue: Transcript) -> Utterance:
+def rejects_an_unsent_index(dialogue: Transcript) -> Utterance:
     """A follower rejects index 7777, which its leader has never sent."""
     return dialogue.find("AppendEntriesResult", 20, sender=2).set(rejected=7777)
 
@@ -43,7 +43,7 @@ def hints_at_the_refused_index(dialogue: Transcript) -> Utterance:
 
 
 @mutant("REPL-04", MEMBERS, before=8)
-def does_not_go_back(dialogue: Transcript) -> Utterance:
+def does_not_back_off(dialogue: Transcript) -> Utterance:
     """A leader keeps probing a server with an empty log at entry 32."""
     refused = dialogue.find("AppendEntriesResult", sender=4, rejected=32)
     for request in dialogue.all("AppendEntries", sender=3, receiver=4, after=refused):
@@ -55,13 +55,13 @@ def does_not_go_back(dialogue: Transcript) -> Utterance:
 
 
 @mutant("REPL-05", CANONICAL, before=4)
-def acknowledges_what_was_never_sent(dialogue: Transcript) -> Utterance:
+def acknowledges_unsent_entries(dialogue: Transcript) -> Utterance:
     """A follower acknowledges entries up to 7777, although its leader has sent it only a few."""
     return dialogue.find("AppendEntriesResult", 20, sender=2).set(last_log_index=7777)
 
 
 @mutant("REPL-05", CANONICAL, before=4, after=6)
-def acknowledges_what_comes_later(dialogue: Transcript) -> Utterance:
+def acknowledges_future_entries(dialogue: Transcript) -> Utterance:
     """A follower acknowledges ten entries more than it was sent, which its leader appends and sends it later."""
     answer = dialogue.find("AppendEntriesResult", 10, sender=2)
     return answer.set(last_log_index=answer.fields["last_log_index"] + 10)
@@ -74,7 +74,7 @@ def answers_twice(dialogue: Transcript) -> Utterance:
 
 
 @mutant("REPL-06", CANONICAL, before=30)
-def leads_on(dialogue: Transcript) -> Utterance:
+def ignores_a_higher_term(dialogue: Transcript) -> Utterance:
     """A follower reports a higher term to its leader, which continues to lead for eight seconds."""
     wait(dialogue, dialogue.find("AppendEntries", -1, sender=3, receiver=1), SECOND // 2, 3, 1, 2)
     for request, answer in exchanges(dialogue, 3, 2):
@@ -96,7 +96,7 @@ def sends_to_a_spare(dialogue: Transcript) -> Utterance:
 
 
 @mutant("REPL-08", CANONICAL, after=6)
-def answers_nothing(dialogue: Transcript) -> Utterance:
+def stops_responding(dialogue: Transcript) -> Utterance:
     """A follower answers no heartbeat for more than six seconds, and asks for pre-votes instead."""
     silent, _ = exchanges(dialogue, 3, 1)[10]
     end = silent.time_ns + 6500 * MILLISECOND
@@ -110,7 +110,7 @@ def answers_nothing(dialogue: Transcript) -> Utterance:
 
 
 @mutant("REPL-09", CANONICAL)
-def sends_the_same_again(dialogue: Transcript) -> Utterance:
+def keeps_resending_entries(dialogue: Transcript) -> Utterance:
     """A leader sends the same entries six times, until the follower answers late."""
     request, answer = next(each for each in exchanges(dialogue, 3, 1) if ends(each[0]) == 10)
     again = [dialogue.duplicate(request, delay_ns=number * 25 * MILLISECOND) for number in range(1, 6)]

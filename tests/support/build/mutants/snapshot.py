@@ -27,20 +27,20 @@ def answer(dialogue: Transcript) -> Utterance:
 
 
 @mutant("SN-01", CANONICAL)
-def has_a_term_that_its_last_entry_has_not(dialogue: Transcript) -> Utterance:
-    """A snapshot up to an entry of term 2 says that its last entry has term 9."""
+def has_a_wrong_last_term(dialogue: Transcript) -> Utterance:
+    """A snapshot up to an entry of term 2 claims that its last entry has term 9."""
     return snapshot(dialogue).set(last_term=9)
 
 
 @mutant("SN-01", CANONICAL)
-def has_a_configuration_from_behind_it(dialogue: Transcript) -> Utterance:
+def has_a_future_configuration(dialogue: Transcript) -> Utterance:
     """A snapshot up to entry 168 has the configuration of entry 4000."""
     return snapshot(dialogue).set(conf_index=4000)
 
 
 @mutant("SN-01", CANONICAL)
-def holds_what_is_not_committed(dialogue: Transcript) -> Utterance:
-    """A snapshot says that it goes up to entry 1000, where the leader has committed 192."""
+def covers_uncommitted_entries(dialogue: Transcript) -> Utterance:
+    """A snapshot claims to reach entry 1000, although the leader has committed only 192."""
     return snapshot(dialogue).set(last_index=1000)
 
 
@@ -59,7 +59,7 @@ def has_another_configuration(dialogue: Transcript) -> Utterance:
 
 
 @mutant("SN-02", CANONICAL)
-def is_sent_again(dialogue: Transcript) -> Utterance:
+def is_resent(dialogue: Transcript) -> Utterance:
     """A leader resends a snapshot two milliseconds later, before it is answered."""
     return dialogue.duplicate(snapshot(dialogue), delay_ns=2 * MILLISECOND)
 
@@ -90,7 +90,7 @@ def is_cut_off(dialogue: Transcript) -> Utterance:
 
 
 @mutant("SN-06", CANONICAL)
-def is_accepted_with_less(dialogue: Transcript) -> Utterance:
+def is_acknowledged_with_a_lower_index(dialogue: Transcript) -> Utterance:
     """A follower that has answered everything accepts a snapshot up to 168, and reports 167 as its last index."""
     first, *_ = (each for each in dialogue.openings if each.channel is snapshot(dialogue).channel)
     dialogue.drop(
@@ -116,8 +116,8 @@ def is_installed_by_a_candidate(dialogue: Transcript) -> Utterance:
 
 
 @mutant("SN-09", CANONICAL)
-def is_sent_though_little_is_missing(dialogue: Transcript) -> Utterance:
-    """A follower that is sent a snapshot up to entry 168 has said that its log ends at 100."""
+def is_sent_to_a_slightly_lagging_follower(dialogue: Transcript) -> Utterance:
+    """A follower that is sent a snapshot up to entry 168 has reported that its log ends at 100."""
     for refusal in dialogue.all(
         "AppendEntriesResult", sender=1, last_log_index=10, where=lambda each: each.fields["rejected"] > 0
     ):

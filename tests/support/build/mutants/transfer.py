@@ -43,7 +43,7 @@ def hands_over_too_early(dialogue: Transcript) -> Utterance:
 
 
 @mutant("LT-02", TRANSFERS, after=6)
-def hands_over_before_it_is_answered(dialogue: Transcript) -> Utterance:
+def hands_over_before_the_acknowledgement(dialogue: Transcript) -> Utterance:
     """The target of a transfer acknowledges the last two entries only after TimeoutNow."""
     handover = dialogue.find("TimeoutNow")
     answers = dialogue.all("AppendEntriesResult", sender=handover.receiver, receiver=handover.sender)
@@ -62,7 +62,7 @@ def fails_to_transfer(dialogue: Transcript) -> Utterance:
 
 
 @mutant("LT-04", TRANSFERS)
-def goes_on_while_it_hands_over(dialogue: Transcript) -> Utterance:
+def appends_during_a_transfer(dialogue: Transcript) -> Utterance:
     """A leader sends its target another entry a millisecond after TimeoutNow."""
     handover = dialogue.find("TimeoutNow")
     last = dialogue.find("AppendEntries", -1, sender=handover.sender, receiver=handover.receiver, term=2, n_entries=1)

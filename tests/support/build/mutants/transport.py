@@ -1,4 +1,4 @@
-"""Connections that no server opens, and captures of which bytes are missing."""
+"""Connections that no real server would open, and captures with missing bytes."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def has_protocol_2(dialogue: Transcript) -> Utterance:
 
 
 @mutant("HS-02", CANONICAL)
-def has_no_end_of_its_address(dialogue: Transcript) -> Utterance:
+def has_an_unterminated_address(dialogue: Transcript) -> Utterance:
     """The address of a handshake has no terminating NUL."""
     return dialogue.opening(FOLLOWER, LEADER).patch(-1, b"x")
 
@@ -82,7 +82,7 @@ def uses_an_older_connection(dialogue: Transcript) -> Utterance:
 
 
 @mutant("HS-06", COWSQL)
-def asks_in_the_name_of_another(dialogue: Transcript) -> Utterance:
+def campaigns_with_another_id(dialogue: Transcript) -> Utterance:
     """A candidate that is refused names server 7 in its vote request."""
     refusal = dialogue.find("RequestVoteResult", vote_granted=0)
     asked = dialogue.all("RequestVote", sender=refusal.receiver, receiver=refusal.sender)
@@ -90,7 +90,7 @@ def asks_in_the_name_of_another(dialogue: Transcript) -> Utterance:
 
 
 @mutant("HS-07", SNAPSHOT)
-def is_no_member(dialogue: Transcript) -> Utterance:
+def connects_as_a_non_member(dialogue: Transcript) -> Utterance:
     """Server 9, which is in no configuration, asks server 1 for a pre-vote."""
     asks = dialogue.find("AppendEntries", 20, receiver=1, after=dialogue.find("InstallSnapshot"))
     end = asks.channel.client
