@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from tests.support.rig.live_watching import Watched
 
 HOSTS = range(1, 7)
-STRANGER = 7
+NON_MEMBER = 7
 """A host without a server."""
 PORTS = (PORT, 9100, 9200)
 ROLES = ("voter", "voter", "standby", "spare")
@@ -204,7 +204,7 @@ def play(seed: int) -> bool:
     """Play one story, and return whether `live` reported it correctly."""
     chances = random.Random(seed)
     with shared_folder() as folder, cluster_of(chances) as cluster:
-        for host in (*HOSTS, STRANGER):
+        for host in (*HOSTS, NON_MEMBER):
             cluster.network.add(host)
         interface = chances.choice(("br0", "veth*")) if cluster.network.switch is None else "veth*"
         file = folder / "live.pcapng"
@@ -240,7 +240,7 @@ def play(seed: int) -> bool:
 
 def knock(cluster: Any) -> None:
     """Send one last packet, so that the file also proves the silence before it."""
-    with cluster.network.socket(STRANGER, socket.AF_INET, socket.SOCK_STREAM) as knocking, suppress(OSError):
+    with cluster.network.socket(NON_MEMBER, socket.AF_INET, socket.SOCK_STREAM) as knocking, suppress(OSError):
         knocking.settimeout(1)
         knocking.connect((cluster.network.ip(1), 1))
 

@@ -39,7 +39,7 @@ _KINDS = [
     "tls13-cowsql-0.22.1.pcap",
 ]
 SAMPLE = FILES if EVERY else _KINDS
-"""Both lineages, all types of messages, a cooked link layer, cut packets and TLS, for tests that run a program."""
+"""A sample for tests that run a program: both lineages, all message types, a cooked link layer, truncation, TLS."""
 
 
 def run_of(file: str) -> str:

@@ -192,7 +192,7 @@ def _results(path: str, hint: Any, names: dict[str, Any]) -> Iterator[str]:
 
 
 def _columns() -> Iterator[str]:
-    """The columns of tables for several captures, which have one extra."""
+    """The table columns for several captures, which include one extra column."""
     empty = report.Report(CAPTURE._replace(files=("a.pcap", "b.pcap")), ())
     for table in TABLES:
         written = StringIO()

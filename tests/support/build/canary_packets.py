@@ -209,7 +209,7 @@ def _other_protocols(secret: Canaries) -> Iterator[bytes]:
     # A capture that begins inside a response, at a row that looks like the start of a client's connection.
     row = struct.pack("<3Q", 1, secret.integer("integer at the start of a capture", 27), 1)
     yield _connection(secret).data(0, row)
-    # The same at parameters that look like a handshake: two integers and a blob.
+    # Likewise, one that begins at parameters that look like a handshake: two integers and a blob.
     yield _connection(secret).data(0, struct.pack("<3Q8s", 1, secret.integer("integer like a server id"), 8, b"blob"))
 
 

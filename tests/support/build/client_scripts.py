@@ -16,7 +16,7 @@ A, B = Address("10.0.0.8", 40000), Address("10.0.0.9", 40000)
 
 def timed(*frames: tuple[int, bytes]) -> list[Packet]:
     """Packets at these milliseconds."""
-    packets = capture([frame for _, frame in sorted(frames, key=lambda one: one[0])], step_ns=0)
+    packets = capture([frame for _, frame in sorted(frames, key=lambda item: item[0])], step_ns=0)
     times = sorted(ms for ms, _ in frames)
     return [
         packet._replace(time_ns=packet.time_ns + ms * MILLISECOND) for ms, packet in zip(times, packets, strict=True)

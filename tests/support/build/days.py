@@ -29,7 +29,7 @@ _BUSY_ENTRIES = 60
 _SNAPSHOT = bytes(20_000)
 _FIRST_PORT = 10_000
 _PORTS = 50_000
-_STRANGERS = 15
+_SCANS = 15
 
 
 class _Days(Script):
@@ -53,7 +53,7 @@ class _Days(Script):
         number = self._minute
         leader, term = SERVERS[number % 3], number + 2
         others = [server for server in SERVERS if server != leader]
-        self._strangers(begin)
+        self._scan(begin)
         if self._minute % 2:
             self.at(begin + 10).kill(leader)
         self._elect(begin + 100, leader, term)
@@ -109,11 +109,11 @@ class _Days(Script):
         self.say(leader, follower, "InstallSnapshot", fields, roles=VOTERS, data=_SNAPSHOT)
         self.result(follower, leader, term, self._last)
 
-    def _strangers(self, at: float) -> None:
+    def _scan(self, at: float) -> None:
         """A scanner connects to every server, each time from another port. The last server refuses."""
-        for number in range(_STRANGERS):
+        for number in range(_SCANS):
             server = SERVERS[number % len(SERVERS)]
-            port = _FIRST_PORT + (self._minute * _STRANGERS + number) % _PORTS
+            port = _FIRST_PORT + (self._minute * _SCANS + number) % _PORTS
             connection = Connection(Address("10.0.9.9", port), Address(f"10.0.0.{server}", 9001))
             self.at(at)
             self._add(connection.syn())

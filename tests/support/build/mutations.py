@@ -536,7 +536,7 @@ def transcript_of(packets: Sequence[Packet]) -> Transcript:
 
 
 class _Reader:
-    """Makes a transcript of the events of a capture."""
+    """Builds a transcript from the events of a capture."""
 
     def __init__(self, packets: Sequence[Packet]) -> None:
         self._packets = packets

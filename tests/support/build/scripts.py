@@ -23,7 +23,7 @@ STANDBY, VOTER, SPARE = 0, 1, 2
 
 
 def address(server: int) -> str:
-    """What a server advertises."""
+    """The address that a server advertises."""
     return f"10.0.0.{server}:{PORT}"
 
 

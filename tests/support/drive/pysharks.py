@@ -36,7 +36,7 @@ prepared_once = cache(pyshark_setup._prepare)
 
 
 def children() -> set[int]:
-    """The process ids of what this process has started and not waited for."""
+    """The PIDs of this process's children that have not been reaped."""
     lists = Path("/proc/self/task").glob("*/children")
     return {int(number) for each in lists for number in each.read_text().split()}
 
@@ -46,7 +46,7 @@ def open_files() -> int:
 
 
 def memory() -> int:
-    """Bytes of memory that this process takes."""
+    """The memory use of this process, in bytes."""
     gc.collect()
     return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 

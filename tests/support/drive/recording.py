@@ -122,7 +122,7 @@ def record_file(file: Path, folder: Path, **settings: Any) -> list[str]:
 
 
 def outages(seconds: int, *periods: tuple[int, int, int], start: int = 0) -> list[Packet]:
-    """Server 1 leads 2 and 3. Each period is a follower, and the seconds from and to which it does not respond."""
+    """Server 1 leads 2 and 3. Each period is a follower, and the start and end of its outage in seconds."""
     script = Script()
     for time in range(1000 * start, 1000 * seconds, 500):
         script.at(time).append(1, 2, 2, (1, 1)).append(1, 3, 2, (1, 1))
@@ -133,7 +133,7 @@ def outages(seconds: int, *periods: tuple[int, int, int], start: int = 0) -> lis
 
 
 def manifests(folder: Path) -> list[dict[str, Any]]:
-    """Those of the finished bundles, oldest first."""
+    """The manifests of the finished bundles, oldest first."""
     return [json.loads(path.read_bytes()) for path in sorted(folder.glob("incidents/*/manifest.json"))]
 
 

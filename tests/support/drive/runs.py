@@ -97,7 +97,7 @@ class Run:
 
 @cache
 def load(*files: str) -> Run:
-    """The run to which these files belong, as they show it."""
+    """The run to which these files belong, with the report for these files."""
     return Run(run_of(files[0]), files)
 
 

@@ -24,7 +24,7 @@ def restarted(lines: list[Line]) -> list[int]:
 
 
 def missed(lines: list[Line]) -> list[int]:
-    """Those that were down or cut off."""
+    """The hosts that were down or cut off."""
     return [host_of(lines, line["server"]) for line in lines if line["event"] == "server_missing"]
 
 

@@ -21,7 +21,7 @@ NEVER = 1 << 63
 LISTENING = 9999
 """Servers listen on ports up to this one, and connect from others."""
 BEYOND_EVENTS = ("finding", "snapshot_progress", "late", "on_time", "summary")
-"""Lines that `live` has and `events` has not."""
+"""The kinds of lines that `live` prints and `events` does not."""
 FINDINGS = ("finding_begun", "finding_ended")
 """Events that wait until their explanation is certain, and have the time of their first or last evidence."""
 BROKEN = ("CM-03", "REPL-05")

@@ -11,7 +11,7 @@ import sys
 import pytest
 
 OLDEST = (3, 10)
-"""The oldest Python that runs the package; its modules are there uncompiled, too."""
+"""The oldest Python that the package supports. Its modules are also available there, uncompiled."""
 NOBODY = pwd.getpwnam("nobody")
 
 

@@ -197,7 +197,7 @@ class _Forwarder:
     # Frames
 
     def _take(self, port: _Port) -> None:
-        for _ in range(64):  # then the others have their turn
+        for _ in range(64):  # so that other ports are not starved
             try:
                 frame, address = port.socket.recvfrom(MAX_FRAME)
             except BlockingIOError:
