@@ -95,7 +95,7 @@ def test_reports_differ_only_in_names(file: Path, anonymized: Callable[[Path], P
     old, new = addresses(file), addresses(out)
     local = {name for name in old & new if name == "127.0.0.1"}
     assert old & new == local
-    for output in (report, lambda one: run("audit", str(one)).out):
+    for output in (report, lambda path: run("audit", str(path)).out):
         before, after = (
             without(output(item), names - local).replace(str(item), "FILE") for item, names in ((file, old), (out, new))
         )

@@ -168,7 +168,7 @@ def test_no_secret_is_left_when_framing_is_lost(planted: Planted, damage: str, t
     assert leaks(planted.secret, file, tmp_path) == []
 
 
-def test_no_value_is_in_the_recorders_ring_without_asking(planted: Planted, tmp_path: Path) -> None:
+def test_no_value_is_in_the_recorders_ring_by_default(planted: Planted, tmp_path: Path) -> None:
     record_file(planted.file, tmp_path / "default")
     assert set(planted.secret.found(stored_bytes(tmp_path / "default"), "value")) <= IN_HEADERS
     record_file(planted.file, tmp_path / "content", content=True)
