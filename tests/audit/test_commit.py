@@ -18,7 +18,7 @@ OLD = "s5-canon-0.10.0.pcap"
 """A release that counts entries of earlier terms (B5)."""
 
 
-def test_a_commit_index_beyond_the_log() -> None:
+def test_a_commit_index_beyond_the_log_is_reported() -> None:
     """The leader keeps sending the same value to all followers, so it never decreases."""
     packets = after_start(
         """
@@ -53,7 +53,7 @@ at 5101ms  2 -> 1  AppendEntries term=3 prev=5/1 commit=9
 
 
 @pytest.mark.parametrize("release", ["canonical-0.18.1", "cowsql-0.22.1"])
-def test_a_commit_index_beyond_entries_that_are_sent_later(release: str) -> None:
+def test_a_commit_index_beyond_entries_that_are_sent_later_is_reported(release: str) -> None:
     """AppendEntries carries all of the leader's entries, so it had no entry 9 at 1000 ms."""
     packets = after_start(
         """
@@ -88,7 +88,7 @@ at 4002ms 2 -> 1    AppendEntriesResult term=1 last=64
     assert not errors_at(packets)
 
 
-def test_a_commit_that_followers_contradict() -> None:
+def test_a_commit_that_followers_contradict_is_reported() -> None:
     loaded = load("commit-without-majority")
     (expected,) = loaded.expectations
     finding = one(loaded.packets, "CM-02")
@@ -96,7 +96,7 @@ def test_a_commit_that_followers_contradict() -> None:
     assert finding.place.frame == expected.frame
 
 
-def test_a_commit_by_one_of_three_voters() -> None:
+def test_a_commit_by_one_of_three_voters_is_reported() -> None:
     """The leader commits index 6, while its followers keep acknowledging less for seconds."""
     packets = after_start(
         """
@@ -166,7 +166,7 @@ def test_old_terms_are_not_counted_by_newer_releases(file: str) -> None:
     assert not findings(file, "CM-03")
 
 
-def test_a_new_leader_counts_an_old_entry() -> None:
+def test_a_new_leader_that_counts_an_old_entry_is_reported() -> None:
     """Figure 8: the entry at 6 is of term 1, and the leader of term 3 raises its commit index to it."""
     packets = after_start(
         """
@@ -237,7 +237,7 @@ def test_a_window_without_acknowledgements_proves_nothing(file: str) -> None:
     ("release", "verdict", "severity"),
     [("canonical-0.11.3", "observation", "note"), ("canonical-0.18.1", "violation", "error")],
 )
-def test_a_new_leader_commits_before_an_entry_of_its_own(release: str, verdict: str, severity: str) -> None:
+def test_a_commit_before_the_new_leaders_first_entry_is_reported(release: str, verdict: str, severity: str) -> None:
     """Entries 6 and 7 are not captured, but entry 8 is from term 1, so they cannot be newer."""
     packets = after_start(
         """
@@ -270,7 +270,7 @@ at 3711ms  2 -> 3  AppendEntriesResult term=3 last=5
 """
 
 
-def test_a_commit_index_covers_conflicting_entries() -> None:
+def test_a_commit_index_that_covers_conflicting_entries_is_reported() -> None:
     """Server 2 has leader 1's entries after index 5, and gets commit index 6 before the new entry 6."""
     (finding,) = findings(after_start(EXPOSED), "CM-05")
     assert (finding.severity, finding.server, finding.peer, finding.log_index) == ("warning", 3, 2, 6)
@@ -280,7 +280,7 @@ def test_followers_that_cap_the_commit_index_are_not_exposed() -> None:
     assert not findings(after_start(EXPOSED, "cowsql-0.22.1"), "CM-05")
 
 
-def test_a_new_leader_that_stays_behind() -> None:
+def test_a_new_leader_whose_commit_index_stays_behind_is_reported() -> None:
     behind = """
 at 1000ms  1 -> 2,3  AppendEntries term=1 prev=5/1 commit=5 entries=command
 at 1003ms  2,3 -> 1  AppendEntriesResult term=1 last=6

@@ -195,7 +195,7 @@ def test_legal_but_useless_configurations_are_warnings(data: bytes) -> None:
     assert (finding.severity, finding.place.frame) == ("warning", dialogue.frame(message))
 
 
-def test_a_configuration_that_is_longer_than_its_header() -> None:
+def test_a_configuration_that_is_longer_than_its_header_is_reported() -> None:
     dialogue = transcript(SNAPSHOT, 3.5)
     message = dialogue.find("InstallSnapshot").set(conf_length=1 << 63)
     (error, *others) = errors(dialogue.packets())
@@ -277,7 +277,7 @@ def test_unaligned_entries_of_canonical_0_9_0_are_found() -> None:
     assert all("has 100 bytes" in finding.message for finding in findings)
 
 
-def test_releases_that_cannot_read_each_other() -> None:
+def test_releases_that_cannot_decode_each_other_are_reported() -> None:
     """B24: canonical/raft before v0.17.1 closes the connection on a version byte."""
     script = Script("c-0.9.0").ask(1, 2, 3).vote(1, 2, 2, 0)
     script.layout = "w-0.22.1"

@@ -24,7 +24,7 @@ def midway(dialogue: Transcript) -> Verdicts:
     return audit(begun_midway(dialogue.packets()))
 
 
-def takes_back(dialogue: Transcript) -> Utterance:
+def decrease_commit_index(dialogue: Transcript) -> Utterance:
     """Make the leader's commit index decrease once."""
     beat = dialogue.find("AppendEntries", 60, receiver=2, n_entries=0)
     return beat.set(leader_commit=beat.fields["leader_commit"] - 5)
@@ -32,7 +32,7 @@ def takes_back(dialogue: Transcript) -> Utterance:
 
 def test_messages_are_checked_by_host() -> None:
     dialogue = transcript(CAPTURE)
-    takes_back(dialogue)
+    decrease_commit_index(dialogue)
     found = midway(dialogue)
     assert [(accusation.rule, accusation.verdict) for accusation in accusations(found)] == [("MON-02", "suspect")]
     (finding,) = [finding for finding in found.findings if finding.rule.id == "MON-02"]
@@ -64,5 +64,5 @@ def test_servers_that_share_a_host_are_not_checked_by_host() -> None:
             channel.client = channel.client._replace(host="10.77.77.1", port=channel.client.port + 7)
         if channel.receiver == 2:
             channel.server = channel.server._replace(host="10.77.77.1", port=channel.server.port + 1)
-    takes_back(dialogue)
+    decrease_commit_index(dialogue)
     assert accusations(midway(dialogue)) == []

@@ -48,7 +48,7 @@ def test_identical_entries_are_not_reported() -> None:
     assert tally(packets, "LM-01").held
 
 
-def the_biggest(dialogue: Transcript) -> tuple[Utterance, int]:
+def largest_repeated_entry(dialogue: Transcript) -> tuple[Utterance, int]:
     """Return the last AppendEntries with the largest entry that was already sent elsewhere, and its position."""
     last = max(dialogue.all("AppendEntries"), key=lambda each: max((len(e.data) for e in each.entries), default=0))
     size = max(len(entry.data) for entry in last.entries)
@@ -59,7 +59,7 @@ def the_biggest(dialogue: Transcript) -> tuple[Utterance, int]:
 
 def test_different_data_in_a_multi_segment_entry() -> None:
     dialogue = transcript("dq1-dqlite-1.18.6.pcap")
-    target, number = the_biggest(dialogue)
+    target, number = largest_repeated_entry(dialogue)
     data = target.entries[number].data
     assert len(data) > 100_000
     target.set_entry(number, data=data[:-1] + bytes([data[-1] ^ 1]))
@@ -69,7 +69,7 @@ def test_different_data_in_a_multi_segment_entry() -> None:
 def test_data_with_a_hole_is_not_compared() -> None:
     """A packet is missing from the modified payload."""
     dialogue = transcript("dq1-dqlite-1.18.6.pcap")
-    target, number = the_biggest(dialogue)
+    target, number = largest_repeated_entry(dialogue)
     target.set_entry(number, data=bytes(len(target.entries[number].data)))
     written = dialogue.written()
     frame = written.frames[target]

@@ -52,7 +52,7 @@ def after_election(text: str, release: str = "canonical-0.18.1") -> list[Packet]
 # REPL-01, REPL-02
 
 
-def test_a_follower_that_cannot_write_to_its_disk() -> None:
+def test_a_follower_that_cannot_write_to_its_disk_is_reported() -> None:
     """canonical/raft then rejects prev_log_index + 1. The leader later sends that index too."""
     packets = after_election(
         """
@@ -116,7 +116,7 @@ at 4001ms  2 -> 3  AppendEntries term=3 prev=5/1 commit=5
     ("release", "verdict", "severity"),
     [("canonical-0.18.1", "observation", "warning"), ("cowsql-0.22.1", "violation", "error")],
 )
-def test_a_rejection_with_an_unhelpful_last_log_index(release: str, verdict: str, severity: str) -> None:
+def test_a_rejection_with_an_unhelpful_last_log_index_is_reported(release: str, verdict: str, severity: str) -> None:
     packets = after_start(
         """
 at 1000ms  1 -> 2  AppendEntries term=1 prev=9/1 commit=5
@@ -147,7 +147,7 @@ at {begin}.5ms..{end}.5ms every 100ms  2 -> 1  AppendEntriesResult term=1 reject
 """
 
 
-def test_a_leader_that_does_not_back_off() -> None:
+def test_a_leader_that_does_not_back_off_is_reported() -> None:
     packets = after_start(REFUSED.format(begin=1000, end=6000))
     finding = one(packets, "REPL-04")
     assert (finding.severity, finding.server, finding.peer, finding.log_index) == ("warning", 1, 2, 9)
@@ -173,7 +173,7 @@ at 950ms  1 -> 2  InstallSnapshot term=1 last=9/1 conf=5(1 voter, 2 voter, 3 vot
 # REPL-05
 
 
-def test_an_acknowledgement_of_what_was_never_sent() -> None:
+def test_acknowledging_entries_that_were_never_sent_is_a_violation() -> None:
     loaded = load("acknowledgement-beyond-what-was-sent")
     (expected,) = loaded.expectations
     finding = one(loaded.packets, "REPL-05")
@@ -190,7 +190,7 @@ at 1003ms  2 -> 1  AppendEntriesResult term=1 last=90
     assert not errors_at(packets)
 
 
-def test_what_an_earlier_leader_sent_does_not_count() -> None:
+def test_entries_from_an_earlier_leader_do_not_justify_an_acknowledgement() -> None:
     """B1: server 2 has leader 1's entries 6 and 7, and acknowledges them to leader 3, which lacks them."""
     packets = after_start(
         """
@@ -246,7 +246,7 @@ at 6001ms..9001ms every 100ms  3 -> 2  AppendEntriesResult term=3 last=15
 # REPL-06, REPL-07
 
 
-def test_a_leader_that_ignores_a_higher_term() -> None:
+def test_a_leader_that_ignores_a_higher_term_is_reported() -> None:
     packets = after_start(
         """
 at 1000ms  3 -> 1  AppendEntriesResult term=4 rejected=5 last=5      as told
@@ -299,7 +299,7 @@ def test_a_spare_in_a_real_capture_gets_nothing(file: str) -> None:
 # REPL-08, REPL-09, REPL-10
 
 
-def test_a_follower_that_does_not_respond() -> None:
+def test_a_follower_that_does_not_respond_is_reported() -> None:
     """It still requests votes, so its connection to the leader is open."""
     packets = after_election(
         """
@@ -318,7 +318,7 @@ def test_a_dead_follower_is_not_expected_to_respond() -> None:
     assert not [finding for finding in findings(packets, "REPL-08") if finding.server == 2]
 
 
-def test_the_same_entries_resent_repeatedly() -> None:
+def test_repeatedly_resent_entries_are_reported() -> None:
     packets = after_start(
         "at 1000ms..2000ms every 100ms  1 -> 2  AppendEntries term=1 prev=5/1 commit=5 entries=command*3\n"
     )
@@ -328,7 +328,7 @@ def test_the_same_entries_resent_repeatedly() -> None:
 
 
 @pytest.mark.parametrize("file", [S1])
-def test_other_entries_are_progress(file: str) -> None:
+def test_normal_replication_is_not_reported_as_resending(file: str) -> None:
     assert tally(file, "REPL-09").held > 20
     assert not findings(file, "REPL-09")
 

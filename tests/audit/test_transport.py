@@ -38,7 +38,7 @@ def test_messages_after_an_invalid_handshake_are_still_decoded() -> None:
     assert len([event for event in events if isinstance(event, Message)]) == len(whole)
 
 
-def test_no_server_has_the_id_0() -> None:
+def test_a_handshake_with_id_0_is_a_violation() -> None:
     dialogue = transcript(CANONICAL)
     opening = dialogue.opening(FOLLOWER, LEADER).set_handshake(id=0)
     refused = [error for error in errors(dialogue.packets()) if error[0].startswith("HS")]
@@ -105,7 +105,7 @@ def connections(file: str, source: str, destination: str) -> list[int]:
     return found
 
 
-def test_a_proxy_in_front_of_a_server_that_is_down_makes_a_storm() -> None:
+def test_a_proxy_in_front_of_a_dead_server_causes_a_reconnect_storm() -> None:
     """The proxy accepts and closes each connection, because its server was killed. Server 2 led first, then 1."""
     findings = found(PROXIES, "HS-08")
     assert [(finding.server, finding.peer, finding.severity) for finding in findings] == [
