@@ -59,7 +59,7 @@ def by_terminal(data: bytes) -> bytes:
     ],
     ids=["pcap", "pcapng", "tcpdump's first words", "and its last ones", "before its last packets"],
 )
-def test_terminal_changes_are_undone(content: bytes, tmp_path: Path) -> None:
+def test_terminal_translation_is_undone(content: bytes, tmp_path: Path) -> None:
     path = tmp_path / "raft.pcap"
     path.write_bytes(by_terminal(content))
     assert read(path) == SOME
@@ -82,7 +82,7 @@ class Pieces:
     sizes=st.lists(st.integers(1, 20), min_size=1, max_size=5),
 )
 @few(100)
-def test_terminal_changes_are_undone_for_any_bytes(parts: list[bytes], sizes: list[int]) -> None:
+def test_terminal_translation_is_undone_for_any_bytes(parts: list[bytes], sizes: list[int]) -> None:
     data = b"".join(parts)
     undone = FromTerminal(Pieces(by_terminal(data), sizes))
     assert b"".join(iter(lambda: undone.read(100), b"")) == data
@@ -170,7 +170,7 @@ def test_powershell_output_is_identified(tmp_path: Path) -> None:
         read(path)
 
 
-# --- Parts in a wrong order ---
+# --- Parts in the wrong order ---
 
 
 @pytest.fixture(scope="module")

@@ -90,7 +90,7 @@ def test_damage_in_compressed_data_ends_the_file_where_it_is_detected(
     path = tmp_path / "capture"
     path.write_bytes(whole)
     items = read(path)
-    # Some formats check only at their end, so there may be packets and other damage in front of it.
+    # Some formats detect damage only at their end, so packets and other damage may precede it.
     problem = items[-1]
     assert isinstance(problem, CaptureProblem)
     assert problem.kind == "file_damaged"

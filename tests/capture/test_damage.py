@@ -98,7 +98,7 @@ def check_frames(items: Sequence[Item]) -> None:
         assert item.frame == frame
 
 
-# --- One place, several places ---
+# --- Damage in one or several places ---
 
 
 @formats
@@ -218,7 +218,7 @@ def test_a_sector_of_a_real_capture_may_be_lost_or_overwritten(path: Path, tmp_p
     assert len(problems(items)) <= 3
     known = {(each.time_ns, each.data) for each in original}
     found = [(item.time_ns, item.data) for item in items if isinstance(item, Packet)]
-    # The packet in which the damage begins is read with the damage in it when only its payload is damaged.
+    # If only its payload is damaged, the packet in which the damage begins is still read.
     assert len([each for each in found if each not in known]) <= 1
     assert found[-1] == (original[-1].time_ns, original[-1].data)
     largest = max(len(each.data) for each in original)
@@ -312,7 +312,7 @@ def test_consistently_short_original_lengths_are_not_damage() -> None:
 
 
 def test_an_unusual_record_without_a_valid_successor_is_damage() -> None:
-    # Read as a packet it would be one of the year 1970; what follows it begins inside a real packet.
+    # As a packet it would date from 1970, and the next record would begin inside a real packet.
     odd = struct.pack("<IIII", 1, 2, 8, 7) + bytes(9)
     packets = some_packets(8)
     items = fed(PcapReader(), [pcap(*packets[:4]), odd, *map(pcap_record, packets[4:])])
@@ -427,7 +427,7 @@ def test_a_capture_nested_in_a_damaged_block_with_a_valid_end_is_not_read() -> N
     assert contents(items) == [each.data for each in packets]
 
 
-# --- What cannot be read ---
+# --- Unrecoverable damage ---
 
 
 def test_the_search_ends_with_the_file_if_no_packet_follows_the_damage() -> None:

@@ -160,7 +160,7 @@ def test_interfaces_are_looked_up_in_the_network_namespace_of_the_server(start: 
     assert (found.namespace, found.interfaces) == (pid, ["v0"])
 
 
-def test_of_several_servers_a_port_or_a_pid_selects_one(start: Start, tmp_path: Path) -> None:
+def test_a_port_or_a_pid_selects_one_of_several_servers(start: Start, tmp_path: Path) -> None:
     places = [("shop", "10.0.0.1", 9000), ("shop", "10.1.0.1", 9000), ("microcephd", "10.0.0.1", 7443)]
     first, second, third = (
         start(name, files=[raft_directory(tmp_path / f"{host}-{port}", [f"{host}:{port}"])], listen=[(host, port)])

@@ -49,7 +49,7 @@ def followed(tmp_path: Path) -> Iterator[tuple[Path, Capture]]:
     watchdog.cancel()
 
 
-def test_packets_come_as_they_are_written(followed: tuple[Path, Capture]) -> None:
+def test_packets_are_yielded_as_they_are_written(followed: tuple[Path, Capture]) -> None:
     path, capture = followed
     items = iter(capture)
     assert next(items) == packet(1)
@@ -60,7 +60,7 @@ def test_packets_come_as_they_are_written(followed: tuple[Path, Capture]) -> Non
     assert capture.bytes_read == path.stat().st_size
 
 
-def test_a_record_that_is_half_written_is_waited_for(followed: tuple[Path, Capture]) -> None:
+def test_a_half_written_record_is_awaited(followed: tuple[Path, Capture]) -> None:
     path, capture = followed
     items = iter(capture)
     assert next(items) == packet(1)
@@ -83,7 +83,7 @@ def test_a_removed_file_is_read_to_its_end(followed: tuple[Path, Capture]) -> No
     assert list(items) == [packet(2)]
 
 
-def test_a_file_removed_inside_a_record_is_cut(followed: tuple[Path, Capture]) -> None:
+def test_a_file_removed_in_the_middle_of_a_record_is_truncated(followed: tuple[Path, Capture]) -> None:
     path, capture = followed
     append(path, pcap_record(packet(2))[:30])
     soon(path.unlink)
@@ -104,7 +104,7 @@ def test_a_file_that_becomes_shorter_ends_with_a_problem(followed: tuple[Path, C
     assert "shrank" in problem.detail
 
 
-def test_a_renamed_file_is_followed_further(followed: tuple[Path, Capture]) -> None:
+def test_a_file_is_still_followed_after_a_rename(followed: tuple[Path, Capture]) -> None:
     path, capture = followed
     items = iter(capture)
     assert next(items) == packet(1)
@@ -113,7 +113,7 @@ def test_a_renamed_file_is_followed_further(followed: tuple[Path, Capture]) -> N
     assert next(items) == packet(2)
 
 
-def test_damage_is_passed_over_while_the_file_grows(followed: tuple[Path, Capture]) -> None:
+def test_damage_is_skipped_while_the_file_grows(followed: tuple[Path, Capture]) -> None:
     path, capture = followed
     append(path, b"\xff" * 40)
     soon(lambda: append(path, pcap_record(packet(2)) * 20))
@@ -125,7 +125,7 @@ def test_damage_is_passed_over_while_the_file_grows(followed: tuple[Path, Captur
     assert next(items) == packet(2)
 
 
-def test_a_file_that_is_still_empty_is_waited_for(tmp_path: Path) -> None:
+def test_an_empty_file_is_awaited(tmp_path: Path) -> None:
     path = tmp_path / "new.pcap"
     path.touch()
     file = pcap(packet(1))
@@ -139,7 +139,7 @@ def test_a_file_that_is_still_empty_is_waited_for(tmp_path: Path) -> None:
     watchdog.cancel()
 
 
-def test_a_short_file_that_is_no_capture_is_not_waited_for(tmp_path: Path) -> None:
+def test_a_short_file_that_is_not_a_capture_is_not_awaited(tmp_path: Path) -> None:
     path = tmp_path / "text"
     path.write_text("no capture")
     watchdog = threading.Timer(20, path.unlink)
@@ -150,7 +150,7 @@ def test_a_short_file_that_is_no_capture_is_not_waited_for(tmp_path: Path) -> No
     assert path.exists()
 
 
-def test_an_empty_file_that_is_removed_is_empty(tmp_path: Path) -> None:
+def test_removing_a_file_that_is_still_empty_is_an_error(tmp_path: Path) -> None:
     path = tmp_path / "empty"
     path.touch()
     soon(path.unlink)
@@ -191,7 +191,7 @@ def test_only_one_plain_file_can_be_followed(tmp_path: Path) -> None:
         open_capture([str(paths[0])], follow=True)
 
 
-def test_a_pipe_ends_as_it_always_does() -> None:
+def test_following_a_pipe_stops_at_its_end() -> None:
     script = (
         "from raft_dissect.capture import open_capture\n"
         "with open_capture(['-'], follow=True) as capture:\n"

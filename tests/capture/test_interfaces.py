@@ -59,7 +59,7 @@ def _namespace() -> Iterator[None]:
         yield
 
 
-# --- What is captured ---
+# --- Captured packets ---
 
 
 LOOPBACK = [("lo", ETHERNET, "127.0.0.1"), ("any", SLL2, "::1")]
@@ -211,7 +211,7 @@ def test_devices_of_several_kinds_in_one_pattern() -> None:
     assert {segment(packet).length for packet in captured.packets} == {len(b"raw"), len(b"ethernet")}
 
 
-def test_what_a_bridge_forwards_between_others_is_seen() -> None:
+def test_packets_that_a_bridge_forwards_are_captured() -> None:
     ip("link add v0 address 02:00:00:00:00:01 type veth peer name p0 address 02:00:00:00:00:03")
     ip("link add v1 address 02:00:00:00:00:02 type veth peer name p1 address 02:00:00:00:00:04")
     ip("link add br0 address 02:00:00:00:00:05 type bridge")
@@ -226,7 +226,7 @@ def test_what_a_bridge_forwards_between_others_is_seen() -> None:
     answer = Connection(*SIX).reply(0, b"x")
     answer = answer[6:12] + answer[:6] + answer[12:]
     with open_interfaces(["br0"]) as capture, open_interfaces(["v1"]) as at_the_end:
-        send("v1", [answer])  # so the bridge knows where it is, and floods nothing
+        send("v1", [answer])  # so that the bridge learns the address, and floods nothing
         send("v0", frames)
         capture_until(at_the_end, lambda so_far: len(so_far.packets) >= 4)
         capture.stop()
@@ -240,7 +240,7 @@ def bridge_ports() -> str:
 
 
 @pytest.mark.parametrize("device", ["any", "v1", *(["lo", "v0", "tun0"] if EVERY else [])])
-def test_the_same_as_tcpdump_at_the_same_time(device: str, tmp_path: Path) -> None:
+def test_captured_packets_match_a_concurrent_tcpdump(device: str, tmp_path: Path) -> None:
     veth()
     path = tmp_path / "tcpdump.pcap"
     with tunnel("tun0") as file, tcpdump(device, path, "tcp port 9001" + " or vlan" * device.startswith("v")):
@@ -329,7 +329,7 @@ def test_added_interfaces_are_captured_and_removed_ones_reported() -> None:
         send("x0", numbered(1))
         read_until(items, capture, captured, 1)
         veth("c1", "x1")
-        first = next(number for number in itertools.count(1) if comes(items, capture, captured, "x1", number))
+        first = next(number for number in itertools.count(1) if is_captured(items, capture, captured, "x1", number))
         ip("link delete c0")
         while not captured.problems:
             networks.take(capture, next(items), captured)
@@ -341,7 +341,9 @@ def test_added_interfaces_are_captured_and_removed_ones_reported() -> None:
     assert numbers(captured.packets) == sorted(numbers(captured.packets))
 
 
-def comes(items: Iterator[Item], capture: LiveCapture, captured: networks.Captured, device: str, number: int) -> bool:
+def is_captured(
+    items: Iterator[Item], capture: LiveCapture, captured: networks.Captured, device: str, number: int
+) -> bool:
     """Send a packet on a device, and return whether one is captured before the next `TimePassed`."""
     send(device, numbered(1, first=number))
     for item in items:
@@ -395,7 +397,7 @@ def test_capturing_resumes_on_a_recreated_interface(others: list[str], monkeypat
         while not captured.problems:
             networks.take(capture, next(items), captured)
         veth()
-        assert next(number for number in itertools.count(3) if comes(items, capture, captured, "v0", number))
+        assert next(number for number in itertools.count(3) if is_captured(items, capture, captured, "v0", number))
     found = numbers(captured.packets)
     assert found[:3] == [0, 1, 2]
     assert len(found) > 3
@@ -412,7 +414,7 @@ def test_a_pattern_waits_for_its_first_interface_and_takes_later_ones() -> None:
     assert captured.problems == []
 
 
-def test_an_interface_that_is_renamed_has_its_new_name_from_then_on() -> None:
+def test_a_renamed_interface_is_reported_under_its_new_name() -> None:
     veth()
     with open_interfaces(["v*"]) as capture:
         items, captured = capture.blocks(), networks.Captured([], [], [])
@@ -425,7 +427,7 @@ def test_an_interface_that_is_renamed_has_its_new_name_from_then_on() -> None:
     assert set(captured.interfaces) == {"v0", "v1", "v2"}
 
 
-def test_a_container_that_ends_takes_its_interface_away() -> None:
+def test_an_interface_that_vanishes_with_its_container_is_reported() -> None:
     veth()
     # With IPv6 its kernel would send packets of its own as soon as the link is up.
     script = "echo 1 >/proc/sys/net/ipv6/conf/default/disable_ipv6; echo; exec sleep 60"
@@ -460,7 +462,7 @@ def test_a_down_interface_is_reported_once_and_capturing_resumes() -> None:
 
 @thorough
 def test_a_burst_of_200000_packets_is_captured_whole() -> None:
-    """The ring holds about 60 MB of it, so it is all there even if nobody reads meanwhile."""
+    """The ring holds about 60 MB of it, so nothing is lost even if it is not read meanwhile."""
     with open_interfaces(["lo"]) as capture:
         send("lo", numbered(200_000))
         captured = capture_until(capture, lambda so_far: len(so_far.packets) == 200_000)
@@ -503,7 +505,7 @@ def test_drops_of_a_full_ring_form_few_gaps() -> None:
 # --- Start and stop ---
 
 
-def test_time_passes_while_nothing_comes() -> None:
+def test_time_advances_on_an_idle_interface() -> None:
     with open_interfaces(["lo"]) as capture:
         before = time.time_ns()
         moments = [item.time_ns for item in itertools.islice(capture.blocks(), 4) if isinstance(item, TimePassed)]
@@ -512,7 +514,7 @@ def test_time_passes_while_nothing_comes() -> None:
         assert all(before - 1000 * MILLISECOND < moment < time.time_ns() for moment in moments)
 
 
-def test_no_packet_is_older_than_the_time_that_has_passed() -> None:
+def test_no_packet_is_older_than_the_last_time_marker() -> None:
     with open_interfaces(["lo"]) as capture:
         sending = threading.Timer(0.6, exchange, args=(100_000,))
         sending.start()
@@ -539,7 +541,7 @@ def test_a_signal_handler_can_stop_it_without_losing_packets() -> None:
     assert numbers(captured.packets)[:1000] == list(range(1000))
 
 
-def test_nothing_from_before_is_captured() -> None:
+def test_packets_from_before_the_start_are_not_captured() -> None:
     send("lo", numbered(10))
     for given in ("lo", "l*", "any"):
         with open_interfaces([given]) as capture:

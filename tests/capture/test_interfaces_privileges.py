@@ -143,8 +143,8 @@ def test_the_advised_commands_grant_permission_to_one_interpreter_only(
 
 
 @needs_public_python
-def test_no_capability_is_advised_where_the_kernel_ignores_those_of_files(public: Path) -> None:
-    """As in homes that are mounted with nosuid."""
+def test_no_capability_is_advised_where_the_kernel_ignores_file_capabilities(public: Path) -> None:
+    """As in home directories that are mounted with nosuid."""
     home = public / "home"
     home.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "nosuid,mode=755", "none", home], check=True)
@@ -229,7 +229,7 @@ with open_interfaces(["lo"]):
     ]
 
 
-def test_root_is_kept_when_that_is_asked_for_and_when_the_other_user_does_not_exist(public: Path) -> None:
+def test_root_is_kept_on_request_and_an_unknown_user_is_an_error(public: Path) -> None:
     script = f"""{STATE}
 wrong = refused(lambda: drop_privileges("no-such-user"))
 print(json.dumps([wrong, drop_privileges("root"), state()[0]]))
@@ -312,7 +312,7 @@ def test_files_are_written_and_rotated_without_root(given: str, public: Path) ->
 
 
 @needs_public_python
-def test_a_directory_that_the_other_user_may_not_write_to_is_refused(public: Path) -> None:
+def test_a_directory_that_the_unprivileged_user_cannot_write_to_is_refused(public: Path) -> None:
     roots = public / "captures"
     roots.mkdir()
     script = """

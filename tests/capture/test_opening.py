@@ -198,7 +198,7 @@ def test_a_truncated_file_among_several_has_its_problem_after_its_last_packet(tm
     assert items[2].kind == "file_truncated"
 
 
-def test_a_file_that_vanishes_before_its_turn_is_a_problem(tmp_path: Path) -> None:
+def test_a_file_that_vanishes_before_it_is_read_is_reported(tmp_path: Path) -> None:
     early = write(tmp_path / "early", packet(1, FIRST))
     late = write(tmp_path / "late", packet(1, FIRST + SECOND))
     with open_capture([str(early), str(late)]) as capture:

@@ -58,7 +58,7 @@ def test_a_pcap_written_by_hand() -> None:
 
 
 def test_link_type_ignores_the_frame_check_bits() -> None:
-    # The upper bits say that each packet ends with a frame check sequence of 4 bytes.
+    # The upper bits indicate that each packet ends with a 4-byte frame check sequence.
     four_bytes_of_fcs = 0x4400_0000
     file = pcap_header(link=four_bytes_of_fcs | LINUX_SLL) + pcap_record(packet(1))
     assert fed(PcapReader(), [file]) == [packet(1)._replace(link_type=LINUX_SLL)]
@@ -78,7 +78,7 @@ def test_a_packet_as_large_as_the_snaplen_is_plausible() -> None:
 
 
 @pytest.mark.parametrize("snaplen", [0, 65535, 2**32 - 1])
-def test_a_record_of_hostile_length_is_damage_as_soon_as_packets_follow_it(snaplen: int) -> None:
+def test_a_record_with_a_huge_length_is_reported_as_damage_once_packets_follow_it(snaplen: int) -> None:
     hostile = struct.pack("<IIII", 1_700_000_000, 0, 2**32 - 1, 2**32 - 1)
     file = pcap_header(snaplen=snaplen) + pcap_record(packet(1)) + hostile
     reader = PcapReader()

@@ -64,7 +64,7 @@ def test_a_connection_is_emitted_once_whichever_ends_are_traced(followed: tuple[
 
 @needs_root
 @in_a_namespace
-def test_a_connection_that_had_begun_before_is_read_from_its_next_message_on() -> None:
+def test_a_preexisting_connection_is_read_from_its_next_message() -> None:
     with process_pair() as both:
         both.say(HELLO, HEARTBEAT)
         with open_processes([both.connecting]) as capture:
@@ -200,7 +200,7 @@ def test_an_old_kernel_with_backported_features_is_accepted(monkeypatch: pytest.
 def test_a_missing_kernel_feature_is_named(
     constant: str, unknown: object, missing: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The kernel is asked for something that it does not know, and responds as an older one would."""
+    """An unknown feature is requested, so the kernel responds as an older one would."""
     monkeypatch.setattr(f"raft_dissect.capture.processes.{constant}", unknown)
     with pytest.raises(UnavailableError, match=missing):
         open_processes([str(os.getpid())], ring_size=SMALLEST_RING)

@@ -242,7 +242,7 @@ def test_an_oversized_packet_gets_a_file_of_its_own(tmp_path: Path) -> None:
     assert [numbers(read(file)) for file in sorted(tmp_path.iterdir())] == [[each] for each in numbers(packets)]
 
 
-# --- What cannot be written ---
+# --- Write failures ---
 
 
 @pytest.mark.parametrize("suffix", SUFFIXES)
