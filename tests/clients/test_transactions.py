@@ -77,7 +77,7 @@ def test_an_implicit_rollback_ends_the_transaction_at_the_error() -> None:
     assert (begin.transaction.statements, [statement.transaction for statement in later]) == (2, [None, None])
 
 
-def test_a_write_that_is_replicated_shows_an_implicit_rollback() -> None:
+def test_a_replicated_write_reveals_an_implicit_rollback() -> None:
     dialogue = Dialogue(connection=Connection(A, LEADER)).execute("BEGIN").fail("DELETE FROM t", 1811, "no")
     *before, asked, answer = dialogue.execute("INSERT INTO t VALUES (2)").frames
     fields, entries = {"term": 1, "prev_log_index": 4, "prev_log_term": 1}, [(1, table.COMMAND, bytes(4144))]
