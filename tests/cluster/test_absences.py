@@ -144,7 +144,7 @@ def test_a_server_is_gone_from_the_first_unanswered_syn_until_it_responds() -> N
     assert [(failure.kind, failure.times) for failure in found.unreached] == [("unanswered", 4)]
 
 
-def takes_nothing(*times: int) -> list[Timed]:
+def zero_window(*times: int) -> list[Timed]:
     """Server 2's host answers the leader's probes with a zero window (RFC 9293, section 3.8.6.1)."""
     closed = windowed(TO_SERVER_2.ack(0), 0)
     return [(time, numbered(closed, 10 + number)) for number, time in enumerate(times)]
@@ -152,14 +152,14 @@ def takes_nothing(*times: int) -> list[Timed]:
 
 def test_a_server_that_hung_before_the_capture_is_missing_until_it_sends() -> None:
     script = without_server_2(Script(), 0, 6000)
-    assert missing(facts(script, *takes_nothing(1000, 2500, 5500))) == [("10.0.0.2", "hung", 1000, None)]
+    assert missing(facts(script, *zero_window(1000, 2500, 5500))) == [("10.0.0.2", "hung", 1000, None)]
     beat(script, 6000, 7000, 2, 3)
-    assert missing(facts(script, *takes_nothing(1000, 2500, 5500))) == [(2, "hung", 1000, 6002)]
+    assert missing(facts(script, *zero_window(1000, 2500, 5500))) == [(2, "hung", 1000, 6002)]
 
 
 def test_a_brief_zero_window_is_no_absence() -> None:
     script = beat(without_server_2(Script(), 0, 2000), 2000, 7000, 2, 3)
-    assert missing(facts(script, *takes_nothing(1000, 1500))) == []
+    assert missing(facts(script, *zero_window(1000, 1500))) == []
 
 
 def test_an_isolated_former_leader_is_cut_off_and_the_other_servers_are_not() -> None:
@@ -366,7 +366,7 @@ def test_a_server_is_not_down_from_when_a_peer_exited_just_before_it() -> None:
 
 
 def test_a_leader_that_was_replaced_during_a_short_stall_was_hung() -> None:
-    """By the log of the run, leader 2 was stopped for 2.5 s."""
+    """According to the run's log, leader 2 was stopped for 2.5 s."""
     first = analyze(PCAPS / "s7-stall-canon-0.18.1.pcap").clusters[0].absences[0]
     assert (first.server, first.kind, first.seconds) == (2, "hung", pytest.approx(2.5, abs=0.1))
 
@@ -413,7 +413,7 @@ def test_a_connection_with_selective_acks_has_not_lost_its_state() -> None:
     assert [fault.kind for fault in cluster.link_faults] == ["mtu"]
 
 
-def test_a_cluster_does_not_have_two_servers_while_a_third_is_still_being_called() -> None:
+def test_a_cluster_size_of_two_is_not_claimed_while_a_third_server_is_being_dialled() -> None:
     """Another host takes the address of a follower, one of three voters, which then reaches neither of its peers."""
     shown = run("events", str(TEST_DATA / "reported" / "duplicate-address.inside.pcapng.xz")).out
     assert "No leader is visible from server 10.77.0.2" in shown

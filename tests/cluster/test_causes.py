@@ -74,7 +74,7 @@ def test_election_names_the_leader_and_how_long_it_had_been_silent_to_the_candid
     assert silences(led().at(1201).ask(3, 2, 3).facts()) == [(3, False, 1, 1.0)]
 
 
-def test_leader_can_be_silent_towards_the_candidate_alone() -> None:
+def test_leader_can_be_silent_towards_only_the_candidate() -> None:
     script = led()
     for step in range(10):
         script.at(300 + 100 * step).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
@@ -88,12 +88,12 @@ def test_repeated_rounds_name_the_same_previous_leader() -> None:
     assert silences(script.facts()) == [(3, True, 1, 1.0), (3, False, 1, 1.002), (3, False, 1, 2.0)]
 
 
-def test_candidate_that_had_no_leader_names_none() -> None:
+def test_election_names_no_previous_leader_if_the_candidate_had_none() -> None:
     facts = Script().ask(1, 2, 3).at(2000).ask(1, 2, 4).facts()
     assert silences(facts) == [(1, False, None, None), (1, False, None, None)]
 
 
-def test_leader_that_campaigns_after_it_stepped_down_names_none() -> None:
+def test_election_names_no_previous_leader_if_that_leader_is_the_candidate() -> None:
     assert silences(led().at(2000).ask(1, 2, 3).facts()) == [(1, False, None, None)]
 
 
@@ -172,7 +172,7 @@ def test_split_votes_and_storms_are_derived_from_the_elections_of_a_leaderless_p
 # The leader at a given time
 
 
-def test_leader_at_a_time_is_the_one_that_was_sending_then() -> None:
+def test_leader_at_a_given_time_is_the_one_that_was_sending() -> None:
     facts = elect(led().kill(1).at(1500), 2, 3, voters=(2, 3)).facts()
     assert [led_at(facts, ms) for ms in (0, 50, 150, 1000, 1502, 9000)] == [
         None,
@@ -354,7 +354,7 @@ def test_server_that_closes_its_other_connection_later_has_not_restarted() -> No
     assert restarts(script.at(1500).append(1, 2, 2, (1, 1)).facts()) == []
 
 
-def test_exit_without_a_return_is_no_restart() -> None:
+def test_exit_without_a_return_is_not_a_restart() -> None:
     assert restarts(processes().stop(3).at(900).append(1, 2, 2, (1, 1)).facts()) == []
 
 

@@ -89,7 +89,7 @@ def test_clusters_are_kept_apart_although_no_handshake_was_captured(ports: dict[
     assert_kept_apart(first, begun_at(moved(first, hosts, ports), first[0].time_ns + 7_000_003))
 
 
-def midway_on_one_machine(term: int) -> Captured:
+def midway_on_one_host(term: int) -> Captured:
     """Three servers on ports 9001 to 9003 of one host, with heartbeats but without handshakes."""
     script = Script(handshakes=False, host="127.0.0.1")
     for step in range(20):
@@ -100,9 +100,9 @@ def midway_on_one_machine(term: int) -> Captured:
 @pytest.mark.parametrize("term", [2, 5])
 def test_clusters_on_one_host_are_separated_by_matching_responses(term: int) -> None:
     """Without handshakes the senders are unknown. The second cluster may even have the same term and the same log."""
-    first = midway_on_one_machine(2)
+    first = midway_on_one_host(2)
     ports = {9001: 9101, 9002: 9102, 9003: 9103}
-    second = begun_at(moved(midway_on_one_machine(term), ("127.", "127."), ports), START + 37 * MILLISECOND)
+    second = begun_at(moved(midway_on_one_host(term), ("127.", "127."), ports), START + 37 * MILLISECOND)
     clusters = analyze(by_time([*first, *second])).clusters
     assert [{change.new for change in facts.term_changes} for facts in clusters] == [{2}, {term}]
     names = [{str(server.name) for server in facts.servers} for facts in clusters]
@@ -141,7 +141,7 @@ def test_unconnected_pairs_are_two_clusters() -> None:
     assert [[server.name for server in facts.servers] for facts in clusters] == [[3, 4], [1, 2]]
 
 
-def test_server_that_comes_back_at_another_address_is_the_same_server_of_the_same_cluster() -> None:
+def test_server_keeps_its_identity_and_cluster_when_it_returns_at_another_address() -> None:
     script = elect(Script(), 1, 2).at(400).kill(3)
     moved_to = Connection(Address("10.0.0.33", 41234), Address("10.0.0.1", 9001))
     data = wire.encode_handshake("raft", 3, "10.0.0.33:9001") + wire.encode_message(

@@ -98,7 +98,7 @@ def test_configuration_is_rolled_back_once_another_entry_is_committed_at_its_ind
     assert judged(script.facts()) == [(2, 2, False, 2500)]
 
 
-def test_configuration_that_another_leader_brings_back_is_not_rolled_back() -> None:
+def test_configuration_that_another_leader_restores_is_not_rolled_back() -> None:
     """Figure 8 of the paper: the leader of term 4 has the configuration, and not the entry of term 3."""
     script = overwritten().kill(3).at(4000)
     script.ask(1, 2, 4, (2, 2)).vote(2, 1, 4, 1)

@@ -82,8 +82,8 @@ def test_entries_delayed_by_one_disk_stall_are_one_sample() -> None:
     assert (spread.samples, [spread.min, spread.max]) == (2, seconds(4 * MS, 100 * MS))
 
 
-def test_pipelined_requests_are_answered_in_their_order() -> None:
-    """Three requests at 0, 1 and 2 ms, their answers at 10, 13 and 16 ms: they took 10, 12 and 14 ms."""
+def test_pipelined_requests_are_answered_in_order() -> None:
+    """Requests at 0, 1 and 2 ms get responses at 10, 13 and 16 ms, so they took 10, 12 and 14 ms."""
     script = Script()
     for index in range(3):
         script.append(1, 2, 2, (2 if index else 0, index), command(2))
@@ -94,14 +94,14 @@ def test_pipelined_requests_are_answered_in_their_order() -> None:
     assert (spread.samples, [spread.min, spread.p50, spread.max]) == (3, seconds(10 * MS, 12 * MS, 14 * MS))
 
 
-def test_request_whose_successor_was_answered_is_unanswered() -> None:
+def test_request_is_unanswered_if_only_its_successor_gets_a_response() -> None:
     script = Script().append(1, 2, 2, (0, 0), command(2)).result(2, 1, 2, 1)
     script.append(1, 2, 2, (2, 1), command(2)).append(1, 2, 2, (2, 2), command(2)).result(2, 1, 2, 3)
     fact = row(script.facts())
     assert (fact.requests, fact.answered, fact.unanswered) == (3, 2, 1)
 
 
-def test_requests_of_the_last_second_may_yet_be_answered() -> None:
+def test_requests_of_the_last_second_do_not_count_as_unanswered() -> None:
     script = Script().append(1, 2, 2, (0, 0)).result(2, 1, 2, 0).append(1, 2, 2, (0, 0)).wait(2000)
     script.append(1, 2, 2, (0, 0)).wait(500).append(1, 3, 2, (0, 0))
     fact = row(script.facts())
@@ -175,7 +175,7 @@ def test_intervals_are_those_between_requests_of_one_term() -> None:
     assert (spread.samples, spread.min, spread.max) == (2, 0.1, 0.15)
 
 
-def test_round_trip_divides_the_time_between_network_and_follower() -> None:
+def test_round_trip_time_splits_the_latency_between_network_and_follower() -> None:
     leader, follower = Server("a"), Server("b")
     holding = Extent()
     progress = Progress(leader, follower, LeaderLog(leader, Extent(), Voters(), Decisions()), holding, [], Silences())
@@ -206,7 +206,7 @@ def bounds(script: Script) -> list[tuple[float, float] | None]:
 
 
 def test_entry_is_committed_between_the_last_message_without_it_and_the_first_with_it() -> None:
-    """Sent at 10 ms; heartbeats at 60 and 160 ms say that entries up to 4, and up to 5, are committed."""
+    """Entry 5 is sent at 10 ms; the heartbeats at 60 and 160 ms have commit indexes 4 and 5."""
     script = Script().append(1, 2, 2, (2, 4), command(2)).result(2, 1, 2, 5)
     heartbeat(script.at(50), 5, 4)
     heartbeat(script.at(150), 5, 5)
@@ -264,7 +264,7 @@ def test_lag_counts_what_the_leader_sent_to_any_follower() -> None:
 
 
 @pytest.mark.parametrize(("end", "entries"), [(600, None), (1200, 3)])
-def test_what_was_sent_just_before_the_end_may_still_be_acknowledged(end: int, entries: int | None) -> None:
+def test_entries_sent_just_before_the_capture_ends_do_not_count_as_lag(end: int, entries: int | None) -> None:
     script = Script().append(1, 2, 2, (0, 0)).result(2, 1, 2, 0)
     script.at(100).append(1, 2, 2, (0, 0), *[command(2)] * 3).at(end).append(1, 3, 2, (2, 3))
     behind = row(script.facts()).behind
@@ -280,7 +280,7 @@ def test_lag_has_at_most_200_intervals_and_keeps_each_maximum() -> None:
     assert (max(most.entries for most in lag), lag[-1].entries, lag[-1].bytes) == (1000, 1000, 8000)
 
 
-def test_peak_of_the_lag_stays_when_intervals_become_longer() -> None:
+def test_peak_lag_survives_the_merging_of_intervals() -> None:
     """Fifty entries behind after 40 ms of 20 s, and none before and after."""
     script = Script()
     for _ in range(20):
@@ -296,7 +296,7 @@ def test_peak_of_the_lag_stays_when_intervals_become_longer() -> None:
 
 
 def test_catch_up_has_the_matching_index_and_the_duration() -> None:
-    """Two rejections at 10 and 12 ms, accepted behind entry 3 of 10, all stored at 20 ms."""
+    """Two rejections at 10 and 12 ms, a match at entry 3 of 10, and all entries stored at 20 ms."""
     script = Script().append(1, 3, 2, (2, 0), *[command(2)] * 10).at(9).append(1, 2, 2, (2, 10))
     script.at(10).result(2, 1, 2, 5, rejected=10).append(1, 2, 2, (2, 5), *[command(2)] * 5)
     script.at(12).result(2, 1, 2, 3, rejected=5).append(1, 2, 2, (2, 3), *[command(2)] * 5)

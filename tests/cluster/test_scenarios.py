@@ -32,7 +32,7 @@ def changes(facts: ClusterFacts) -> list[tuple[object, ...]]:
 # Elections
 
 
-def test_election_is_won_by_the_server_that_leads_the_term_then() -> None:
+def test_election_is_won_by_the_server_that_goes_on_to_lead_the_term() -> None:
     facts = elect(Script(), 1, 2).facts()
     assert elections(facts) == [(2, 1, False, (2, 3), "won")]
     (election,) = facts.elections
@@ -63,12 +63,12 @@ def test_split_vote_has_no_winner() -> None:
     }
 
 
-def test_candidate_whose_only_voter_had_voted_for_another_is_one_of_a_split() -> None:
+def test_two_candidates_that_compete_for_one_voter_are_a_split_vote() -> None:
     facts = Script().ask(1, 2, 2).ask(3, 2, 2).vote(2, 1, 2, 1).vote(2, 3, 2, 0).facts()
     assert elections(facts) == [(2, 1, False, (2,), "split"), (2, 3, False, (), "split")]
 
 
-def test_pre_vote_changes_no_term_and_makes_no_leader() -> None:
+def test_pre_vote_changes_no_term_and_elects_no_leader() -> None:
     script = beat(Script(), 1, 2)
     script.at(2000).ask(2, 1, 3, pre=1).ask(2, 3, 3, pre=1).vote(1, 2, 3, 0, pre=1).vote(3, 2, 3, 0, pre=1)
     facts = script.facts()
@@ -94,7 +94,7 @@ def test_refused_pre_vote_is_lost_although_a_transfer_follows_in_the_same_term()
     assert elections(facts) == [(3, 2, True, (), "lost"), (3, 2, False, (1, 3), "won")]
 
 
-def test_election_without_any_answer_is_abandoned_or_still_open_at_the_end() -> None:
+def test_unanswered_election_is_abandoned_or_still_open_at_the_end() -> None:
     script = Script().ask(1, 2, 2).ask(1, 3, 2)
     assert elections(script.facts()) == [(2, 1, False, (), "unknown")]
     script.at(1500).ask(1, 2, 3).ask(1, 3, 3)
@@ -143,7 +143,7 @@ REFUSALS: dict[str, Callable[[Script], Script]] = {
 
 
 @pytest.mark.parametrize("reason", REFUSALS)
-def test_vote_is_refused_for_the_reason_that_the_messages_show(reason: str) -> None:
+def test_refusal_reason_is_inferred_from_the_messages(reason: str) -> None:
     script = Script()
     REFUSALS[reason](script)
     facts = script.facts()
@@ -151,7 +151,7 @@ def test_vote_is_refused_for_the_reason_that_the_messages_show(reason: str) -> N
     assert facts.elections[-1].refused == ((2, reason),)
 
 
-def test_pre_vote_that_was_granted_is_no_vote() -> None:
+def test_granted_pre_vote_does_not_count_as_a_vote() -> None:
     script = Script().ask(1, 2, 3, pre=1).vote(2, 1, 3, 1, pre=1).ask(3, 2, 3).vote(2, 3, 3, 0)
     assert reasons(script.facts()) == [("request_vote", 2, 3, "unknown")]
 
@@ -177,7 +177,7 @@ def test_delayed_refusal_is_explained_by_its_term_alone() -> None:
     ("kill", "cause"),
     [(True, "connection_lost"), (False, "heartbeats_absent")],
 )
-def test_election_is_caused_by_what_happened_to_the_leader(kill: bool, cause: str) -> None:
+def test_election_cause_reflects_how_the_leader_was_lost(kill: bool, cause: str) -> None:
     script = beat(Script(), 1, 2)
     if kill:
         script.kill(1)
@@ -190,7 +190,7 @@ def test_leader_that_lost_its_quorum_campaigns_with_an_unknown_cause() -> None:
     assert [(e.term, e.cause) for e in facts.elections] == [(2, "start"), (3, "unknown")]
 
 
-def test_candidate_that_missed_the_first_leader_does_not_start_the_cluster() -> None:
+def test_later_campaign_of_a_candidate_that_missed_the_first_leader_is_not_the_cluster_start() -> None:
     script = Script().ask(3, 1, 2).ask(3, 2, 2)
     elect(script.at(500), 1, 3, voters=(1, 2))
     facts = script.at(2000).ask(3, 1, 3).facts()
@@ -201,7 +201,7 @@ def test_candidate_that_missed_the_first_leader_does_not_start_the_cluster() -> 
     ]
 
 
-def test_leader_after_a_transfer_campaigns_later_for_another_cause() -> None:
+def test_later_campaign_of_a_transfer_target_is_not_attributed_to_the_transfer() -> None:
     script = transfer(Script()).ask(2, 1, 3, disrupt=1).vote(1, 2, 3, 1).append(2, 1, 3, (1, 1)).at(4000).ask(2, 1, 4)
     assert [(e.term, e.cause) for e in script.facts().elections[1:]] == [(3, "transfer"), (4, "unknown")]
 
@@ -224,14 +224,14 @@ def test_requests_that_were_queued_together_are_one_round() -> None:
 # Terms and leaders
 
 
-def test_terms_that_no_packet_shows_are_one_term_change() -> None:
+def test_jump_over_uncaptured_terms_is_one_term_change() -> None:
     facts = elect(Script(), 1, 6).at(1000).ask(2, 3, 8).vote(3, 2, 8, 1).append(2, 3, 8, (1, 1)).facts()
     assert [c for c in changes(facts) if c[1] is not None] == [(2, 6, 8, "election"), (3, 6, 8, "vote_request")]
 
 
 def test_term_changes_are_caused_by_what_the_server_received() -> None:
     script = elect(Script(), 1, 2).at(1000)
-    script.append(1, 2, 2, (1, 1)).result(2, 1, 3, 0)  # 2 is in term 3 already, and says so
+    script.append(1, 2, 2, (1, 1)).result(2, 1, 3, 0)  # 2 reports that it is already in term 3
     script.ask(1, 2, 4).vote(2, 1, 4, 1).append(1, 3, 4, (1, 1)).result(3, 1, 4, 1)
     assert [c for c in changes(script.facts()) if c[1] is not None] == [
         (2, 2, 3, "unknown"),
@@ -257,7 +257,7 @@ def test_voter_that_refused_adopts_the_term_from_the_new_leader() -> None:
 
 
 def test_late_message_does_not_lower_a_term() -> None:
-    """What was queued for server 3 in term 2 arrives after its sender is in term 3."""
+    """A message that was queued for server 3 in term 2 arrives after its sender has reached term 3."""
     script = elect(Script(), 1, 2, voters=(1, 2)).at(500).ask(2, 1, 3).vote(1, 2, 3, 1)
     script.append(2, 1, 3, (1, 1)).result(1, 2, 3, 1)
     facts = script.at(900).append(1, 3, 2, (1, 1)).ask(1, 3, 2).result(3, 1, 3, 0, rejected=1).facts()
@@ -294,7 +294,7 @@ ENDS: dict[str, Callable[[Script], Script]] = {
 
 
 @pytest.mark.parametrize("word", ENDS)
-def test_leader_ends_as_the_messages_show(word: str) -> None:
+def test_end_of_a_leadership_is_inferred_from_the_messages(word: str) -> None:
     script = beat(elect(Script(), 1, 2).wait(100), 1, 2)
     ENDS[word](script)
     assert script.facts().leaders[0].ended_by == word
@@ -338,7 +338,7 @@ def test_follower_without_the_previous_entry_rejects(layout: str) -> None:
 
 
 def test_follower_with_a_conflicting_term_rejects() -> None:
-    """Canonical followers say where their log ends, cowsql's cap it below the rejected index."""
+    """Canonical followers report where their log ends; cowsql followers cap that below the rejected index."""
     facts = Script("c-0.18.0").append(1, 2, 3, (3, 5)).result(2, 1, 3, 8, rejected=5).facts()
     assert reasons(facts) == [("append_entries", 2, 1, "term_mismatch")]
     script = Script().append(1, 2, 2, (2, 5), command(2)).result(2, 1, 2, 6)
@@ -373,7 +373,7 @@ SNAPSHOTS: dict[str, Callable[[Script], Script]] = {
 
 
 @pytest.mark.parametrize("outcome", SNAPSHOTS)
-def test_snapshot_has_the_outcome_that_its_answer_shows(outcome: str) -> None:
+def test_snapshot_outcome_is_inferred_from_its_response(outcome: str) -> None:
     script = Script()
     SNAPSHOTS[outcome](script)
     (fact,) = script.facts().snapshots
@@ -385,7 +385,7 @@ def test_snapshot_has_the_outcome_that_its_answer_shows(outcome: str) -> None:
 
 
 def test_snapshot_is_unnecessary_when_later_entries_had_already_arrived() -> None:
-    """Entries up to 102 are being written when a snapshot up to 100 comes: it is answered first, the entries then."""
+    """A snapshot up to 100 arrives while entries up to 102 are being written, and is answered before them."""
     script = Script().append(1, 2, 2, (2, 98), *[command(2)] * 4)
     snapshot(script).result(2, 1, 2, 100)
     assert [fact.outcome for fact in script.facts().snapshots] == ["in_progress"]
@@ -395,7 +395,7 @@ def test_snapshot_is_unnecessary_when_later_entries_had_already_arrived() -> Non
     assert milliseconds(fact.answered) - milliseconds(fact.started) == 1
 
 
-def test_snapshot_is_unnecessary_when_its_receiver_had_led_with_its_last_entry() -> None:
+def test_snapshot_is_unnecessary_when_its_receiver_sent_the_last_entry_as_leader() -> None:
     script = Script().append(2, 1, 2, (2, 99), command(2)).result(1, 2, 2, 100)
     script.ask(1, 2, 3, (2, 100)).vote(2, 1, 3, 1)
     (fact,) = snapshot(script, term=3).result(2, 1, 3, 100).facts().snapshots
@@ -416,13 +416,13 @@ def test_snapshot_was_installed_when_later_entries_are_answered_first() -> None:
 
 
 def test_snapshot_is_answered_when_its_last_index_is_acknowledged() -> None:
-    """Heartbeats go on meanwhile, and are answered with an empty log."""
+    """Heartbeats continue meanwhile, and their responses report an empty log."""
     script = snapshot(Script()).append(1, 2, 2, (2, 100)).result(2, 1, 2, 0).wait(20).result(2, 1, 2, 100)
     (fact,) = script.facts().snapshots
     assert fact.outcome == "installed"
     assert fact.answered is not None
     assert milliseconds(fact.answered) - milliseconds(fact.started) == 23
-    assert fact.seconds == 0  # its packets have one time
+    assert fact.seconds == 0  # its packets have the same timestamp
 
 
 def test_duplicate_snapshot_during_an_installation_gets_no_response() -> None:
@@ -457,7 +457,7 @@ def test_transfer_is_ignored_when_its_target_does_nothing() -> None:
     assert fact.outcome == "unknown"  # the capture ends right after it
 
 
-def test_transfer_that_was_ignored_is_not_done_by_the_next_one() -> None:
+def test_ignored_transfer_is_not_completed_by_the_next_one() -> None:
     script = transfer(Script()).at(5000).say(1, 2, "TimeoutNow", {"term": 2, "last_log_index": 1, "last_log_term": 1})
     script.ask(2, 1, 3, disrupt=1).vote(1, 2, 3, 1).append(2, 1, 3, (1, 1)).at(9000).result(1, 2, 3, 1)
     assert [(fact.outcome, fact.seconds) for fact in script.facts().transfers] == [("ignored", None), ("done", 0.003)]

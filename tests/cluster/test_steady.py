@@ -34,7 +34,7 @@ Step = tuple[str, int, int, dict[str, int], int, int]
 """One scripted step: its type, sender, receiver, fields, variant, and time in nanoseconds."""
 
 
-def short_way(
+def fast_path(
     events: Sequence[Event], size: int = 100, batch_of: Callable[[Sequence[Event]], MessageBatch] = MessageBatch.of
 ) -> ClusterFacts | None:
     """Run the fast path with batches of this size, and check that it also works for the shortest runs."""
@@ -82,36 +82,36 @@ def add_row(batch: MessageBatch, message: Message, at: int) -> None:
     batch.word0[row], batch.word1[row], batch.word2[row], batch.word3[row], batch.word4[row] = words
 
 
-def long_way(events: Iterable[Event]) -> ClusterFacts | None:
+def slow_path(events: Iterable[Event]) -> ClusterFacts | None:
     analysis = Analysis()
     for event in events:
         analysis.feed(event)
     return analysis.facts(END_NS)
 
 
-def test_connection_whose_first_message_is_steady_is_known_from_there_on() -> None:
-    """The leader's connection to server 3 begins in frame 10, when another one has shown its term already."""
+def test_connection_that_starts_with_a_steady_message_is_recorded_from_that_message() -> None:
+    """The leader's connection to server 3 begins in frame 10, after another connection has shown its term."""
     events = list(Dissection(SITUATIONS / "leader-removed.pcap"))
-    facts = short_way(events)
+    facts = fast_path(events)
     assert facts is not None
-    assert facts == long_way(events)
+    assert facts == slow_path(events)
     assert 10 in [path.place.frame for path in facts.paths]
 
 
 @pytest.mark.parametrize("file", FILES if EVERY else ["s2-cowsql-0.22.1.pcap", "s4-64k-canon-0.18.1.pcap"])
 def test_fast_path_gives_the_same_facts_for_real_captures(file: str) -> None:
     events = list(Dissection(PCAPS / file))
-    assert short_way(events) == long_way(events)
+    assert fast_path(events) == slow_path(events)
     analysis = Analysis()
     for batch in Dissection(PCAPS / file).batches():
         feed_batch(analysis, batch)
-    assert analysis.facts(END_NS) == long_way(events)
+    assert analysis.facts(END_NS) == slow_path(events)
 
 
 def test_fast_path_gives_the_same_facts_for_merged_captures() -> None:
     files = sorted(PCAPS.glob("s1-5n-cowsql-0.22.1.node*.pcap"))
     events = list(Dissection(files))
-    assert short_way(events) == long_way(events)
+    assert fast_path(events) == slow_path(events)
 
 
 class Dialogue:
@@ -231,12 +231,12 @@ def test_fast_path_gives_the_same_facts_for_random_traffic(sent: list[list[Step]
     dialogue = Dialogue()
     for number, step in enumerate((step for steps in sent for step in steps), 10):
         dialogue.take((*step[:5], min(max(step[5] + number, 0), 2**62 - 1)), number)
-    expected = long_way(dialogue.events)
-    assert short_way(dialogue.events) == expected
-    assert short_way(dialogue.events, 7, in_rows) == expected
+    expected = slow_path(dialogue.events)
+    assert fast_path(dialogue.events) == expected
+    assert fast_path(dialogue.events, 7, in_rows) == expected
 
 
-def test_numbers_of_64_bits_stay_exact() -> None:
+def test_64_bit_numbers_stay_exact() -> None:
     """The largest term and indexes that fit on the wire, many times, then a rejection of the last of them."""
     script = Script(layout="c-0.18.0")
     for _ in range(4):
@@ -249,7 +249,7 @@ def test_numbers_of_64_bits_stay_exact() -> None:
     assert {(change.server, change.new) for change in facts.term_changes} == {(1, LARGEST), (2, LARGEST)}
 
 
-def test_steady_messages_are_counted_and_keep_the_leader_in_office() -> None:
+def test_steady_messages_are_counted_and_extend_the_leadership() -> None:
     script = Script(layout="c-0.18.0")
     for index in range(50):
         script.append(1, 2, 2, (2, index), command(2, 10)).result(2, 1, 2, index + 1)
@@ -279,7 +279,7 @@ def replicate(script: Script, first: int, last: int) -> Script:
     return script
 
 
-def test_snapshot_of_what_a_follower_has_acknowledged_is_one_that_it_already_had() -> None:
+def test_snapshot_of_acknowledged_entries_is_unnecessary() -> None:
     script = replicate(Script(), 1, 20)
     script.say(1, 2, "InstallSnapshot", {"term": 2, "last_index": 18, "last_term": 2}, roles={1: VOTER}, data=bytes(8))
     facts = script.result(2, 1, 2, 20).facts()
@@ -306,6 +306,6 @@ def test_leadership_begins_with_its_earliest_packet_even_if_that_came_late() -> 
     dialogue = Dialogue()
     for number, (what, time_ns) in enumerate([("RequestVote", 1), *[("AppendEntries", 10)] * 3, ("AppendEntries", 5)]):
         dialogue.take((what, 1, 2, {"term": 2, "candidate_id": 1}, 4, time_ns), number)
-    facts = short_way(dialogue.events)
+    facts = fast_path(dialogue.events)
     assert facts is not None
     assert [leader.first.time_ns for leader in facts.leaders] == [5]

@@ -37,7 +37,7 @@ def demoted() -> Script:
 
 
 def ahead() -> Script:
-    """Server 2 voted for 3 in term 3, of which the old leader knows nothing."""
+    """Server 2 voted for 3 in term 3, without the old leader's knowledge."""
     return handed_over(led().at(500).ask(3, 2, 3, (0, 0)).vote(2, 3, 3, 0))
 
 
@@ -81,7 +81,7 @@ def test_transfer_to_an_uncaptured_server_has_an_unknown_outcome() -> None:
     assert (fact.outcome, fact.reason) == ("unknown", None)
 
 
-def test_transfer_is_done_although_the_requests_for_votes_are_missing() -> None:
+def test_transfer_is_done_although_its_vote_requests_are_not_captured() -> None:
     fact = transfer(handed_over(led()).at(1500).append(2, 3, 3, (1, 1)).at(9000).result(3, 2, 3, 1))
     assert (fact.outcome, fact.seconds, fact.reason) == ("done", 0.5, None)
 
@@ -96,7 +96,7 @@ def campaigned(pre: int = 0) -> Script:
 
 
 def outvoted() -> Script:
-    """Both others have entry 2 of term 2, and the target has not."""
+    """Both other servers have entry 2 of term 2, but the target does not."""
     script = led().append(1, 3, 2, (1, 1), command(2)).result(3, 1, 2, 2)
     script = handed_over(script, 2).ask(2, 1, 3, disrupt=1).ask(2, 3, 3, disrupt=1)
     return script.vote(3, 2, 3, 0).vote(1, 2, 3, 0).at(4000)
@@ -111,7 +111,7 @@ def test_transfer_refused_by_most_voters_lists_their_reasons() -> None:
     assert "servers 3 and 1 refused (its log is behind)" in finding.text
 
 
-def test_old_leader_stays_in_office_when_a_heartbeat_undoes_the_transfer() -> None:
+def test_transfer_fails_when_a_heartbeat_of_the_old_leader_aborts_it() -> None:
     """Releases 0.9.21 to 0.10.1 with pre-vote: a pre-vote with the flag, and then the old leader again."""
     script = campaigned(pre=1)
     for step in range(5):
@@ -120,7 +120,7 @@ def test_old_leader_stays_in_office_when_a_heartbeat_undoes_the_transfer() -> No
     assert (fact.outcome, fact.reason) == ("failed", "old_leader_went_on")
 
 
-def test_queued_messages_do_not_mean_that_the_old_leader_stayed_in_office() -> None:
+def test_queued_messages_do_not_mean_that_the_old_leader_kept_leading() -> None:
     fact = transfer(campaigned().append(1, 3, 2, (1, 1)).at(4000).result(3, 1, 2, 1))
     assert (fact.outcome, fact.reason) == ("failed", "unknown")
 

@@ -132,7 +132,7 @@ def test_vote_request_repeated_after_three_to_six_seconds_shows_no_leader_in_bet
 
 @pytest.mark.parametrize(("asking", "known"), [((2,), False), ((2, 3), True)])
 def test_two_of_four_peers_must_request_votes_to_rule_out_a_leader(asking: tuple[int, ...], known: bool) -> None:
-    """A leader of five needs three of them: without 1, which died, and 2 there are 3, 4 and 5."""
+    """A leader of five needs three votes. Without 1, which died, and 2, servers 3, 4 and 5 remain."""
     script = elect(Script(), 1, 2, voters=(1, 2, 3, 4, 5)).kill(1)
     for second in range(1, 5):
         for server in asking:
@@ -155,7 +155,7 @@ def test_two_servers_cannot_have_a_hidden_leader() -> None:
     assert unknown(facts) == []
 
 
-def test_server_that_acknowledged_entries_before_it_asks_for_votes_had_a_leader() -> None:
+def test_server_that_acknowledged_entries_before_it_campaigns_had_a_leader() -> None:
     facts = Script().result(2, 1, 2, 5).at(3000).ask(2, 1, 3, pre=1).ask(2, 3, 3, pre=1).facts()
     assert [election.cause for election in facts.elections] == ["unknown"]
     assert [election.cause for election in Script().ask(2, 1, 3, pre=1).facts().elections] == ["start"]
@@ -179,9 +179,9 @@ def led_times(capture: Sequence[Packet], whole: ClusterFacts) -> list[int]:
     """Return when a full capture shows an active leader, excluding its leaderless periods."""
     leading = {"AppendEntries", "InstallSnapshot", "TimeoutNow"}
     received = [item for item in messages(InBlocks(capture)) if isinstance(item, Message) and item.name in leading]
-    nobody = [(gap.first.time_ns, gap.last.time_ns) for gap in whole.leaderless]
+    leaderless = [(gap.first.time_ns, gap.last.time_ns) for gap in whole.leaderless]
     times = [item.place.time_ns for item in received]
-    return [time for time in times if not any(first < time < last for first, last in nobody)]
+    return [time for time in times if not any(first < time < last for first, last in leaderless)]
 
 
 @pytest.mark.parametrize("capture", CAPTURES)
