@@ -1,4 +1,4 @@
-"""`raft-dissect audit` as a user meets it: findings, exit codes, which rules are asked, and what is said of them."""
+"""The command `audit`: findings, exit codes, rule selection and rule descriptions."""
 
 from __future__ import annotations
 
@@ -28,17 +28,17 @@ TLS = "tls13-cowsql-0.22.1.pcap"
 FAIL_ON = ("error", "warning", "note", "never")
 DOCS = ROOT / "docs"
 UNSURE = Script(handshakes=False).ask(2, 1, 5).result(2, 1, 4, 2).ask(1, 2, 6)
-"""Server 2 shows term 5 and then term 4; only its own vote request says that it is server 2."""
+"""Server 2 sends term 5 and then term 4. Only its own vote request identifies it."""
 
 
 def frames(file: str, server: int) -> list[int]:
-    """The frames of the results of a server, as `messages` numbers them."""
+    """The frames of a server's results, as `messages` numbers them."""
     records = run("messages", "--json", file).records
     return [r["frame"] for r in records if r["message"] == "AppendEntriesResult" and r["sender_id"] == server]
 
 
 def words(outcome: Outcome) -> str:
-    """What was printed, without its line ends."""
+    """The output without line breaks."""
     return " ".join(outcome.out.split())
 
 
@@ -65,7 +65,7 @@ def test_repeats_are_counted_with_the_last_frame(tmp_path: Path) -> None:
     assert done.lines[-1].startswith("Found 1 violation. ")
 
 
-def test_what_went_wrong_first_is_on_top_and_what_followed_under_it() -> None:
+def test_the_root_cause_is_listed_above_its_consequences() -> None:
     """A leader commits without a majority; later leaders lack those entries and replace them (see `BROKEN`)."""
     done = run("audit", str(BROKEN / "commits-what-is-lost.pcap.xz"))
     assert re.fullmatch(r"  violation +CM-02 Commit without a majority", done.lines[1])
@@ -100,7 +100,7 @@ def test_a_rule_is_explained_with_the_harm_that_it_prevents() -> None:
     assert "impact Writes are confirmed to clients but lost" in words(run("audit", "--explain", "CM-02"))
 
 
-def test_nothing_found_is_one_line_with_how_much_was_checked() -> None:
+def test_a_clean_audit_ends_with_one_line_that_counts_the_checks() -> None:
     done = run("audit", HEALTHY)
     messages = sum("message" in record for record in run("messages", "--json", HEALTHY).records)
     assert (done.code, done.err) == (0, "")
@@ -111,15 +111,15 @@ def test_nothing_found_is_one_line_with_how_much_was_checked() -> None:
     )
 
 
-def test_server_that_is_not_known_for_sure_is_only_suspect(tmp_path: Path) -> None:
-    """Without handshakes only the candidate's own vote requests say who it is."""
+def test_a_violation_by_an_uncertainly_identified_server_is_only_a_suspect(tmp_path: Path) -> None:
+    """Without handshakes, only the candidate's own vote requests identify it."""
     done = run("audit", "--only", "MON-01", write(UNSURE, tmp_path))
     assert done.code == 0
     assert re.match(r"  suspect +MON-01 ", done.lines[1])
 
 
-def test_each_cluster_is_judged_by_itself(tmp_path: Path) -> None:
-    """Two captures with the same servers, one a year later, are one cluster: the same finding is not told twice."""
+def test_a_capture_given_twice_is_one_cluster_with_one_finding(tmp_path: Path) -> None:
+    """Both files have the same servers, so the finding must not be repeated."""
     file = write(falling_term(), tmp_path)
     *findings, summary = run("audit", "--json", file, file).records
     assert [finding["rule"] for finding in findings] == ["MON-01"]
@@ -149,13 +149,13 @@ def test_json_findings_match_the_documentation(tmp_path: Path) -> None:
     assert set(finding) | set(summary) | set(summary["rules"][0]) <= described
 
 
-def test_json_reasons_are_words_of_the_documentation() -> None:
+def test_json_skip_reasons_match_the_documentation() -> None:
     page = (DOCS / "reference" / "json.md").read_text()
     (row,) = re.findall(r"^\| reasons in `not_evaluated` \| (.*) \|$", page, re.MULTILINE)
     assert re.findall(r"`(\w+)`", row) == list(REASONS)
 
 
-def test_times_are_in_the_zone_that_was_asked_for(tmp_path: Path) -> None:
+def test_times_are_in_the_requested_zone(tmp_path: Path) -> None:
     file = write(falling_term(), tmp_path)
     assert "at 23:13:20.009, " in run("audit", "--tz", "Europe/Rome", file).out
     finding, _ = run("audit", "--json", "--tz", "Europe/Rome", file).records
@@ -165,13 +165,13 @@ def test_times_are_in_the_zone_that_was_asked_for(tmp_path: Path) -> None:
 # Exit codes
 
 
-def test_violation_fails_unless_nothing_does(tmp_path: Path) -> None:
+def test_a_violation_fails_at_every_level_except_never(tmp_path: Path) -> None:
     file = write(falling_term(), tmp_path)
     codes = {fail_on: run("audit", "--fail-on", fail_on, file).code for fail_on in FAIL_ON}
     assert codes == {"error": 1, "warning": 1, "note": 1, "never": 0}
 
 
-def test_suspect_fails_from_warning_on(tmp_path: Path) -> None:
+def test_a_suspect_fails_only_at_the_levels_warning_and_note(tmp_path: Path) -> None:
     file = write(UNSURE, tmp_path)
     codes = {fail_on: run("audit", "--only", "MON-01", "--fail-on", fail_on, file).code for fail_on in FAIL_ON}
     assert codes == {"error": 0, "warning": 1, "note": 1, "never": 0}
@@ -184,14 +184,14 @@ def damaged(file: str) -> str:
     return file
 
 
-def test_damaged_capture_is_audited_as_far_as_it_goes(tmp_path: Path) -> None:
+def test_a_damaged_capture_is_audited_up_to_the_damage(tmp_path: Path) -> None:
     done = run("audit", damaged(write(cluster(), tmp_path)))
     assert done.code == 3
     assert "Nothing found" in done.out
     assert "after frame " in one_line(done.err)
 
 
-def test_violation_wins_over_damage(tmp_path: Path) -> None:
+def test_a_violation_takes_precedence_over_damage_in_the_exit_code(tmp_path: Path) -> None:
     file = damaged(write(falling_term(), tmp_path))
     done = run("audit", file)
     assert done.code == 1
@@ -208,7 +208,7 @@ def test_a_capture_without_raft_succeeds_with_one_line_of_output() -> None:
     assert {rule["held"] for rule in summary["rules"]} == {0}
 
 
-def test_ci_can_ask_for_raft() -> None:
+def test_require_raft_fails_without_raft_traffic() -> None:
     assert run("audit", "--require-raft", TLS).code == 1
     assert run("audit", "--require-raft", HEALTHY).code == 0
 
@@ -236,7 +236,7 @@ WRONG = {
 
 
 @pytest.mark.parametrize("case", WRONG)
-def test_wrong_usage_is_one_clear_line(case: str) -> None:
+def test_a_usage_error_is_one_clear_line(case: str) -> None:
     arguments, word = WRONG[case]
     done = run("audit", *arguments)
     assert (done.code, done.out) == (2, "")
@@ -250,7 +250,7 @@ def test_output_that_cannot_be_written_is_named(tmp_path: Path) -> None:
         assert "nowhere" in one_line(done.err)
 
 
-# Which rules
+# Rule selection
 
 
 def asked(*options: str) -> list[str]:
@@ -270,7 +270,7 @@ def test_rules_are_chosen_by_id_and_group() -> None:
     assert asked("--off", of_group[0]) == [id_ for id_ in every if id_ != of_group[0]]
 
 
-def test_rule_that_is_off_finds_nothing(tmp_path: Path) -> None:
+def test_a_disabled_rule_finds_nothing(tmp_path: Path) -> None:
     done = run("audit", "--only", "MON", "--off", "MON-01", write(falling_term(), tmp_path))
     assert done.code == 0
     assert "MON-01" not in done.out
@@ -334,10 +334,10 @@ def test_colours_are_for_terminals_only(tmp_path: Path) -> None:
     assert "\x1b" not in run("audit", file).out
 
 
-# Files beside the text
+# Output files
 
 
-def test_files_are_written_beside_the_text(tmp_path: Path) -> None:
+def test_output_files_are_written_in_addition_to_the_text(tmp_path: Path) -> None:
     file = write(falling_term(), tmp_path)
     names = {option: tmp_path / f"out.{option}" for option in ("sarif", "junit", "trace")}
     done = run("audit", file, *(word for option, path in names.items() for word in (f"--{option}", str(path))))
@@ -348,11 +348,11 @@ def test_files_are_written_beside_the_text(tmp_path: Path) -> None:
     assert names["junit"].read_text().startswith("<?xml")
 
 
-# While it is written
+# Following a growing file
 
 
-def test_findings_are_printed_as_they_are_made(tmp_path: Path) -> None:
-    """The capture goes on for long after the finding; the line is there while the file is still written to."""
+def test_findings_are_printed_as_soon_as_they_are_detected(tmp_path: Path) -> None:
+    """The capture continues long after the finding, which is printed while the file is still being followed."""
     script = falling_term().at(60_000).result(2, 1, 4, 2)
     whole = Path(write(script, tmp_path)).read_bytes()
     path = tmp_path / "growing.pcap"
@@ -368,7 +368,7 @@ def test_findings_are_printed_as_they_are_made(tmp_path: Path) -> None:
     assert summary["summary"] is True
 
 
-def test_followed_text_ends_with_what_came_again(tmp_path: Path) -> None:
+def test_followed_text_ends_with_the_counts_of_repeated_findings(tmp_path: Path) -> None:
     path = Path(write(falling_term(times=3), tmp_path))
     with following("audit", "--follow", "--no-progress", str(path)) as process:
         assert process.stdout is not None

@@ -431,7 +431,7 @@ KEYS = {
 
 
 @pytest.mark.parametrize("file", SHOWN)
-def test_report_has_the_documented_keys_and_words(file: str) -> None:
+def test_report_has_the_documented_keys_and_enum_values(file: str) -> None:
     done = run("report", "--json", "--quiet", file)
     assert (done.code, done.err) == (0, "")
     report = json.loads(done.out)
@@ -474,7 +474,7 @@ def test_report_text_and_json_name_the_same_frames() -> None:
 # Imports, and hostile input
 
 
-def test_module_and_program_are_the_same() -> None:
+def test_python_m_behaves_like_the_entry_point() -> None:
     """The entry point of the package is the function that `python -m` calls, and gives its exit code."""
     for arguments in (["report", FILE], ["report", "missing.pcap"]):
         assert run_process(*arguments) == run(*arguments)

@@ -58,7 +58,7 @@ def write_rest_and_remove(path: Path, start: int) -> None:
     path.unlink()
 
 
-def test_each_line_comes_as_soon_as_its_packet_is_written(tmp_path: Path) -> None:
+def test_each_line_is_printed_as_soon_as_its_packet_is_written(tmp_path: Path) -> None:
     path = tmp_path / "growing.pcap"
     frames = [record["frame"] for record in run("messages", "--json", str(WHOLE)).records][:40]
     path.write_bytes(DATA[:24])

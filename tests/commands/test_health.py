@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 LINES = {
-    # All is well
+    # Healthy
     "commit-time-healthy": "healthy: server 1 is leader (term 2, since 07:46:48); 3/3 servers up; can tolerate 1 "
     "failure",
     "healthy-restart": "healthy: server 1 is leader (term 2); 3/3 servers up; can tolerate 1 failure",
@@ -39,7 +39,7 @@ LINES = {
     "(estimated from encrypted traffic)",
     "leader-disk-slow": "degraded: server 1 is leader (term 3, since 08:13:34); 3/3 servers up; can tolerate 1 "
     "failure; writes are slow: check the disk of server 1",
-    # Somebody is missing
+    # A server is missing
     "handover": "degraded: server 1 is leader (term 3, since 13:19:21); 2/3 servers up; one more failure loses "
     "quorum; server 10.77.0.2 is down: start it",
     "unplugged-same-network": "degraded: server 10.77.0.1 is leader (term 2); 2/3 servers up; one more failure loses "
@@ -60,7 +60,7 @@ LINES = {
     "server 10.77.0.2 is unreachable: check its host and its link (estimated from encrypted traffic)",
     "snapshot-loop": "degraded: server 1 is leader (term 2); 3/3 voters up, 1 lagging; one more failure loses quorum; "
     "server 2 is not up to date: check its disk, its log and the bandwidth to it",
-    # Nobody leads
+    # No leader
     "four-voters": "no leader since 13:19:04: 2/4 servers up; quorum needs 3; start server 1 or 3",
     "quorum-lost-known-voters": "no leader since 07:39:55: 1/3 voters up; quorum needs 2; start server 1 or 2",
     "tls-two-of-three-down": "no leader since 13:24:01: 1/3 servers up; quorum needs 2; start server 10.77.0.1 or "

@@ -139,7 +139,7 @@ def test_removed_interfaces_are_reported_with_their_own_times() -> None:
     assert {moment.partition(".")[0] for moment, _ in found} <= set(clocks)
 
 
-def test_interfaces_that_are_not_there_yet_are_waited_for() -> None:
+def test_interfaces_that_do_not_exist_yet_are_awaited() -> None:
     begun_ns = time.time_ns()
     done = run("live", "-i", "w*", "--json", "--for", "0.5")
     assert done.err == "raft-dissect: w*: no matching interface yet; waiting for one to appear\n"

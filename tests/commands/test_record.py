@@ -45,7 +45,7 @@ def test_wrong_options_are_refused(arguments: str, complaint: str) -> None:
     assert complaint in done.err
 
 
-def test_a_refused_option_is_not_offered() -> None:
+def test_an_unsupported_option_is_not_offered_by_help_or_completion() -> None:
     assert "--tls-keys" not in run("record", "--help").out
     offered = [line for line in run("completion", "fish").lines if "tls-keys" in line]
     assert offered

@@ -64,7 +64,7 @@ def test_name_and_members_apply_to_every_command(command: str, tmp_path: Path) -
 
 
 @pytest.mark.parametrize("command", ["report", "events", "messages"])
-def test_an_unknown_server_is_answered_with_the_names(command: str) -> None:
+def test_the_error_for_an_unknown_server_lists_the_server_names(command: str) -> None:
     listed = run(command, "--server", "9", "--name", "10.55.0.2=bravo", DQLITE).err.partition("has servers ")[2]
     assert "bravo" in listed
     assert ID not in listed

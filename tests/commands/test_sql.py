@@ -174,7 +174,7 @@ def test_missing_bytes_are_reported(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["error-messages", "double-quotes"])
 @pytest.mark.parametrize("form", [[], ["--json"], ["--csv"], ["--top"]])
-def test_values_that_a_real_server_was_sent_or_quoted_are_hidden(name: str, form: list[str]) -> None:
+def test_values_in_real_statements_and_error_messages_are_hidden(name: str, form: list[str]) -> None:
     out = run("sql", *form, str(CLIENTS / f"{name}.pcap.xz")).out
     assert "INSERT INTO t" in out
     assert "CANARY" not in out
