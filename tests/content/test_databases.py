@@ -59,7 +59,7 @@ def appended(packets: Iterable[Packet], name: str = "AppendEntries") -> list[Mes
     return [event for event in events if isinstance(event, Message) and event.name == name]
 
 
-# What real servers have
+# Real servers
 
 
 def test_database_equals_each_servers_dump() -> None:
@@ -99,12 +99,12 @@ def test_traffic_to_one_follower_is_enough() -> None:
         assert image(contents(own)) == image(everything)
 
 
-def test_python_has_the_same_databases() -> None:
+def test_python_api_gives_the_same_databases() -> None:
     (content,) = databases_of(str(REPLACED))
     assert image(content) == image(contents(packets(REPLACED)))
 
 
-# What all releases write
+# Formats of all releases
 
 
 def test_multi_entry_transaction_applies_only_once_committed() -> None:
@@ -133,7 +133,7 @@ def test_wal_of_a_snapshot_belongs_to_the_database(tmp_path: Path) -> None:
     assert image(contents(script.packets())) == checkpointed(main, wal) != main
 
 
-# What is committed
+# Committed and uncommitted entries
 
 
 def test_entry_that_a_later_leader_overwrites_is_not_applied() -> None:
@@ -143,7 +143,7 @@ def test_entry_that_a_later_leader_overwrites_is_not_applied() -> None:
     append(script, 2, 2, other.frames(), commit=1, term=2, leader=3)
     append(script, 1, 2, commit=2, term=2, leader=3)
     assert image(contents(script.packets())) == other.image
-    append(script, 2, 3, third.frames(), commit=3)  # of the old leader, which does not know yet
+    append(script, 2, 3, third.frames(), commit=3)  # from the old leader, which is unaware of its successor
     assert image(contents(script.packets()[:-1])) == other.image
 
 
@@ -152,7 +152,7 @@ def test_database_at_a_time_has_only_the_commits_until_then() -> None:
     script = replicated([step.frames() for step in found])
     times = [event.place.time_ns for event in Dissection(script.packets()) if isinstance(event, Message)]
     for index, step in enumerate(found, 1):
-        reported_ns = times[index]  # entry N is committed when the next message says so
+        reported_ns = times[index]  # entry N is committed by the next message
         assert (
             image(contents(script.packets(), lambda time_ns, reported_ns=reported_ns: time_ns > reported_ns))
             == step.image
@@ -260,7 +260,7 @@ def test_large_entry_is_applied_between_small_ones() -> None:
     assert image(contents(script.packets())) == found[-1].image
 
 
-# What is missing
+# Missing entries
 
 
 def test_database_lacks_pages_that_were_written_before_a_missing_entry() -> None:

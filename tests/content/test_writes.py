@@ -73,12 +73,12 @@ def written(*commands: bytes) -> dict[tuple[str, str | None], Written]:
 
 def test_index_and_table_are_counted_separately() -> None:
     found = written(*(step.frames() for step in steps(*KINE)))
-    assert found["kine", None].entries == len(KINE) - 1  # an index on no rows changes nothing of its table
+    assert found["kine", None].entries == len(KINE) - 1  # creating an index on an empty table does not change the table
     assert found["kine", "kine_name"].entries == len(KINE) - 1
     assert found["kine", None].bytes == found["kine", None].pages * PAGE
 
 
-def test_pages_may_become_smaller() -> None:
+def test_page_size_may_shrink_between_entries() -> None:
     commands = (Command(FRAMES, "db", 0, 0, 1, size, (2,), (b"\xff" * size,)) for size in (2 * PAGE, PAGE))
     (fact,) = written(*map(encode_command, commands)).values()
     assert (fact.kind, fact.entries, fact.bytes, fact.changed_bytes) == ("other", 2, 3 * PAGE, None)
@@ -146,7 +146,7 @@ def test_a_table_of_a_text_and_an_integer_does_not_name_others(options: tuple[st
     out = run("report", str(REPLACED.with_name("value-as-table.pcap.xz")), *options).out
     assert "test.db" in out
     assert "sqlite_sequence" not in out
-    assert ("CANARY" in out) == ("--values" in options)  # as the row that is written most often
+    assert ("CANARY" in out) == ("--values" in options)  # as the most written row
 
 
 def test_arbitrary_names_are_guessed_only_with_values(tmp_path: Path) -> None:
@@ -224,7 +224,7 @@ def test_the_most_written_row_of_a_table_without_rowid_is_named(encoding: str, t
     assert "of the writes to kv change hot" in run("report", str(tmp_path / "made.pcap"), "--values").out
 
 
-def test_a_page_whose_content_begins_with_no_cell_is_counted() -> None:
+def test_a_page_whose_content_area_starts_with_an_invalid_cell_is_counted() -> None:
     page = bytearray(steps("CREATE TABLE t (k, n)", "INSERT INTO t VALUES ('kine', 1)")[1].pages[2])
     page[5:7], page[-1] = (PAGE - 1).to_bytes(2, "big"), 0x81
     (fact,) = written(Step({2: bytes(page)}, b"").frames()).values()
