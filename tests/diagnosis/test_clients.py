@@ -193,7 +193,7 @@ def test_errors_of_the_application_and_brief_failures_are_no_fault(times: range,
     assert (findings, health.state) == ([], "healthy")
 
 
-def test_a_client_that_keeps_writing_to_a_follower_is_sent_to_the_leader() -> None:
+def test_a_client_that_keeps_writing_to_a_follower_is_advised_to_use_the_leader() -> None:
     client = Client(A, FOLLOWERS[0]).repeat(every_second(1000), INSERT, failure(10250, "not leader"))
     (finding,), _ = diagnosed(heartbeats(END), client)
     assert (finding.kind, finding.servers) == ("writes_failing", (3,))

@@ -259,7 +259,9 @@ def test_roles_are_those_of_the_time() -> None:
 
 
 @pytest.mark.parametrize("main", [lambda _: 1 // 0, lambda _: INTERNAL_ERROR])
-def test_a_crash_is_false(main: object, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_a_crash_of_a_command_counts_as_a_false_statement(
+    main: object, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     monkeypatch.setattr(commands, "main", main)
     view = View(member=2, source="wire", window="", file="", begin=BEGIN, end=END)
     assert len(judge(Scene(drill(), view), commands.diagnose(tmp_path)).false) == 3
@@ -281,7 +283,7 @@ def test_seeds_are_reproducible_and_cover_everything() -> None:
     assert {plan.members for plan in plans} == {3, 4, 5}
 
 
-def test_truth_survives_its_file(tmp_path: Path) -> None:
+def test_truth_round_trips_through_its_file(tmp_path: Path) -> None:
     failover("kill").save(tmp_path)
     assert Truth.load(tmp_path) == failover("kill")
 
@@ -315,7 +317,7 @@ def test_noise_is_judged_as_a_healthy_cluster() -> None:
     assert verdict(truth, finding("handshakes_aborted", 2)).false == ["report: handshakes_aborted in a healthy cluster"]
 
 
-def test_a_cause_of_a_situation_is_false_of_another_fault() -> None:
+def test_a_situations_cause_is_false_for_another_fault() -> None:
     false = verdict(drill(fault("hang", 2)), finding("handshakes_aborted", 2)).false
     assert false == ["report: handshakes_aborted as the cause of hang"]
 

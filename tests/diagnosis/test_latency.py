@@ -1,4 +1,4 @@
-"""What is said of slow disks and long ways: real clusters whose own logs say how long writes took."""
+"""Findings about slow disks and slow networks, checked against the write latencies that real clusters logged."""
 
 from __future__ import annotations
 
@@ -28,19 +28,19 @@ WIRE = tuple(
 
 
 def found(name: str) -> list[Finding]:
-    """What is said of latency in the capture of a situation."""
+    """The latency findings for the capture of a situation."""
     return [finding for finding in analyze(SITUATIONS / f"{name}.pcap").findings if finding.kind in KINDS]
 
 
 def time_in(text: str, before: str) -> float:
-    """The time in milliseconds behind these words."""
+    """The time in milliseconds that follows these words."""
     number, unit = text.partition(before)[2].split()[:2]
     assert unit.startswith("ms")
     return float(number)
 
 
 def test_slow_disks_of_all_servers_are_a_problem() -> None:
-    """By the logs commits take 509 ms, and the followers store entries after 482 and 461 ms."""
+    """According to the logs, commits take 509 ms, and the followers persist entries in 482 and 461 ms."""
     (finding,) = found("all-disks-slow")
     assert (finding.severity, finding.kind) == ("problem", "slow_disks")
     assert {"10.77.0.1", "10.77.0.2", "10.77.0.3"} == set(finding.servers)
@@ -49,8 +49,8 @@ def test_slow_disks_of_all_servers_are_a_problem() -> None:
     assert time_in(finding.text, "server 10.77.0.3: ") == pytest.approx(461, rel=0.2)
 
 
-def test_slow_disk_of_one_follower_is_found_behind_quick_heartbeats() -> None:
-    """By the logs server 1 stores entries after 461 ms, server 3 after 2.6 ms, and commits take 3 ms."""
+def test_slow_disk_of_one_follower_is_found_despite_quick_heartbeats() -> None:
+    """According to the logs, server 1 persists entries in 461 ms and server 3 in 2.6 ms; commits take 3 ms."""
     (finding,) = found("one-follower-disk-slow")
     assert (finding.severity, finding.kind, finding.servers[0]) == ("warning", "slow_follower", "10.77.0.1")
     assert time_in(finding.text, "Server 10.77.0.1 takes ") == pytest.approx(461, rel=0.2)
@@ -58,7 +58,7 @@ def test_slow_disk_of_one_follower_is_found_behind_quick_heartbeats() -> None:
 
 
 def test_slow_disk_of_the_leader_is_a_problem_though_followers_are_quick() -> None:
-    """By the logs commits take 386 ms, and the followers answer in 0.3 and 0.4 ms."""
+    """According to the logs, commits take 386 ms, and the followers respond in 0.3 and 0.4 ms."""
     (finding,) = found("leader-disk-slow")
     assert (finding.severity, finding.kind, finding.servers) == ("problem", "slow_leader_disk", (1,))
     assert time_in(finding.text, "Writes take about ") == pytest.approx(386, rel=0.2)
@@ -71,8 +71,8 @@ def test_a_long_round_trip_is_neither_a_problem_nor_a_slow_disk() -> None:
     assert time_in(finding.text, " is ") == pytest.approx(60, rel=0.2)
 
 
-def test_heartbeat_that_shows_a_commit_is_not_its_time() -> None:
-    """By the logs commits take 0.4 ms; the next heartbeat comes 180 ms later."""
+def test_delay_until_the_next_heartbeat_is_not_commit_latency() -> None:
+    """According to the logs, commits take 0.4 ms; the next heartbeat comes 180 ms later."""
     report = analyze(SITUATIONS / "commit-time-healthy.pcap")
     fact = report.clusters[0].replication[0]
     assert fact.commit_seconds is None
@@ -82,7 +82,7 @@ def test_heartbeat_that_shows_a_commit_is_not_its_time() -> None:
     assert not found("commit-time-healthy")
 
 
-def test_process_that_stood_still_has_no_slow_disk() -> None:
+def test_hung_process_is_not_reported_as_a_slow_disk() -> None:
     assert not found("hung-leader")
     assert not found("hung-follower")
 
@@ -90,17 +90,17 @@ def test_process_that_stood_still_has_no_slow_disk() -> None:
 def findings_of(
     *pairs: ReplicationFact, paths: tuple[PathFact, ...] = WIRE, absences: tuple[Absence, ...] = ()
 ) -> list[Finding]:
-    """The findings about latency when this is all that is known."""
+    """The latency findings for these facts alone."""
     return list(slow_writes(NOTHING._replace(replication=pairs, paths=paths, absences=absences, end=at(24))))
 
 
 def same(seconds: float) -> Spread:
-    """Hundred times the same."""
+    """A spread of 100 equal samples."""
     return Spread(100, *[seconds] * 5)
 
 
 def test_one_late_acknowledgement_is_not_a_high_round_trip_time() -> None:
-    """What is read inside a process has none, but for those of the end of its connections."""
+    """Traffic that is read inside a process has no ACKs, except when a connection ends."""
     quick = REPLICATION._replace(
         ack_seconds=same(0.008),
         store_seconds=same(0.008),
@@ -114,7 +114,7 @@ def test_one_late_acknowledgement_is_not_a_high_round_trip_time() -> None:
 
 
 def test_slow_disks_are_reported_when_only_heartbeats_show_commits() -> None:
-    """Both followers take 300 ms; the leader of dqlite speaks again after 500 ms."""
+    """Both followers take 300 ms; the dqlite leader sends its next message after 500 ms."""
     slow = REPLICATION._replace(
         ack_seconds=same(0.3),
         store_seconds=same(0.3),
@@ -128,8 +128,8 @@ def test_slow_disks_are_reported_when_only_heartbeats_show_commits() -> None:
     assert "500 ms" not in finding.text
 
 
-def test_slow_follower_is_one_that_writes_wait_for_when_no_other_is_left() -> None:
-    """The other voter answers nothing any more, and the leader commits when the slow one has stored the entry."""
+def test_slow_follower_delays_writes_when_no_other_follower_is_left() -> None:
+    """The other voter no longer responds, so the leader commits only when the slow one has persisted the entry."""
     slow = REPLICATION._replace(
         ack_seconds=same(0.2),
         store_seconds=same(0.2),
@@ -142,7 +142,7 @@ def test_slow_follower_is_one_that_writes_wait_for_when_no_other_is_left() -> No
 
 
 @pytest.mark.parametrize("name", ["healthy.pcapng.xz", "packet-loss.pcapng.xz", "catching-up.pcapng.gz"])
-def test_real_dqlite_cluster_with_sound_disks_has_no_latency_finding(name: str) -> None:
+def test_real_dqlite_cluster_with_healthy_disks_has_no_latency_finding(name: str) -> None:
     assert not KINDS & {finding.kind for finding in analyze(TEST_DATA / "latency" / name).findings}
 
 

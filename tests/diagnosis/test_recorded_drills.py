@@ -1,4 +1,4 @@
-"""Faults on real clusters, as seen from one member: the cause is named, and nothing false is said."""
+"""Faults on real clusters, as seen from one member: the cause is named, and nothing false is reported."""
 
 import pytest
 
@@ -11,7 +11,7 @@ VIEWS = {f"{folder.name}.{view.name}": (folder, view) for folder, truth in TRUTH
 
 
 @pytest.mark.parametrize("name", VIEWS)
-def test_report_health_and_events_agree_with_what_was_done(name):
+def test_report_health_and_events_agree_with_the_injected_fault(name):
     folder, view = VIEWS[name]
     _, failure = judge_view(folder, TRUTHS[folder], view)
     assert failure == ""

@@ -1,4 +1,4 @@
-"""What the report says first of clusters to which one thing happened: the README beside the captures has the truth."""
+"""The first findings for clusters with one fault each. The README beside the captures describes the faults."""
 
 from __future__ import annotations
 
@@ -77,14 +77,14 @@ def test_the_first_finding_names_the_cause(name: str) -> None:
     assert [word for word in words if word not in first.text] == []
 
 
-def test_a_server_that_is_still_down_comes_before_the_election_that_is_over() -> None:
+def test_an_ongoing_outage_is_listed_before_a_finished_election() -> None:
     down, election = report("lxd-leader-killed").root_causes[:2]
     assert (down.kind, down.ended, election.kind) == ("server_down", None, "no_leader")
     assert election.text == "No leader for 6.08 s: leader 1 went down. Server 3 then led term 2."
 
 
 @pytest.mark.parametrize("name", [name for name in EXPECTED_TEXT if name != "lxd-leader-killed"])
-def test_what_follows_from_it_is_no_second_root_cause(name: str) -> None:
+def test_effects_are_not_listed_as_further_root_causes(name: str) -> None:
     cluster = [cause for cause in report(name).root_causes if cause.severity != "note"]
     assert len(cluster) == 1
 
@@ -97,7 +97,7 @@ def test_a_server_that_hung_and_deposed_the_leader_is_reported_for_both() -> Non
 
 
 def test_a_frozen_host_is_back_when_it_sends_and_not_when_tcp_reaches_it_again() -> None:
-    """It stood still for 9.01 s, and its leader had sent a heartbeat up to 0.1 s before."""
+    """It was frozen for 9.01 s, and its leader had sent a heartbeat up to 0.1 s before."""
     (absence,) = report("paused-machine").clusters[0].absences
     assert absence.seconds == pytest.approx(9.01, abs=0.2)
     gone, unseated = report("paused-machine").findings[:2]
@@ -105,16 +105,16 @@ def test_a_frozen_host_is_back_when_it_sends_and_not_when_tcp_reaches_it_again()
     assert "requested votes, which disrupted leader 2" in unseated.text
 
 
-def test_times_without_a_leader_show_inside_tls_as_well() -> None:
-    """From the last heartbeat, up to 0.1 s before a leader was stopped, to the next one's election in the logs."""
+def test_leaderless_periods_are_detected_inside_tls() -> None:
+    """Each runs from the last heartbeat, up to 0.1 s before the leader was stopped, to the next logged election."""
     facts = report("tls-leader-stalls").estimated[0]
     found = [(item.leader, time.seconds) for item, time in zip(facts.leaders, facts.leaderless, strict=False)]
     assert found == [("10.77.0.2", pytest.approx(3.2, abs=0.1)), ("10.77.0.3", pytest.approx(3.13, abs=0.1))]
     assert [cause.kind for cause in report("tls-leader-stalls").root_causes] == ["no_leader"] * 2
 
 
-def test_a_snaplen_that_leaves_the_heads_of_records_is_enough_inside_tls() -> None:
-    """What is cut away could not be read in any case."""
+def test_a_snaplen_that_keeps_the_record_headers_is_enough_for_tls() -> None:
+    """The truncated bytes are encrypted anyway."""
     with open_capture([str(SITUATIONS / "tls-leader-stalls.pcap")]) as capture:
         cut = [item._replace(data=item.data[:128]) for item in capture if isinstance(item, Packet)]
     assert [finding.text for finding in analyze(cut).findings] == [
@@ -122,7 +122,7 @@ def test_a_snaplen_that_leaves_the_heads_of_records_is_enough_inside_tls() -> No
     ]
 
 
-def test_a_clock_that_is_set_ahead_is_no_time_without_a_leader_inside_tls() -> None:
+def test_a_forward_clock_jump_is_not_a_leaderless_period_inside_tls() -> None:
     with open_capture([str(SITUATIONS / "tls-joined-late.pcap")]) as capture:
         packets = [item for item in capture if isinstance(item, Packet)]
     middle, hour = packets[len(packets) // 2].time_ns, 3600 * 10**9
@@ -132,13 +132,13 @@ def test_a_clock_that_is_set_ahead_is_no_time_without_a_leader_inside_tls() -> N
 
 
 def part_of(name: str, is_captured: Callable[[bytes], bool]) -> Report:
-    """What a capture of some of the packets would have said."""
+    """The report for a subset of the packets."""
     with open_capture([str(SITUATIONS / f"{name}.pcap")]) as capture:
         return analyze(numbered([item for item in capture if isinstance(item, Packet) and is_captured(item.data)]))
 
 
 def at_host(name: str, host: str) -> Report:
-    """What a capture on one host would have said."""
+    """The report for a capture taken on one host."""
     address = IPv4Address(host).packed
     return part_of(name, lambda data: address in (data[26:30], data[30:34]))
 
@@ -156,12 +156,12 @@ def test_the_last_running_server_shows_that_no_leader_is_possible(name: str, hos
 
 @pytest.mark.parametrize(("name", "host"), [("mtu", "10.77.0.2"), ("tls-unplugged", "10.77.0.2")])
 def test_a_follower_without_heartbeats_does_not_prove_that_there_is_no_leader(name: str, host: str) -> None:
-    """Of three servers it sees two, and the other two go on."""
+    """It sees two of the three servers, and the other two keep working."""
     assert "no_leader" not in [finding.kind for finding in at_host(name, host).findings]
 
 
-def test_a_capture_of_what_goes_to_servers_alone_blames_no_firewall() -> None:
-    """As `tcpdump dst port 9000` makes it: a machine that refuses connections is not heard."""
+def test_a_capture_of_only_the_packets_to_servers_blames_no_firewall() -> None:
+    """As with `tcpdump dst port 9000`, the resets of a host that refuses connections are not captured."""
     port = (9000).to_bytes(2, "big")
     broken, one_way = part_of("crash-loop", lambda data: data[36:38] == port).findings
     assert (broken.kind, one_way.kind) == ("broken_connections", "one_way")
@@ -170,8 +170,8 @@ def test_a_capture_of_what_goes_to_servers_alone_blames_no_firewall() -> None:
     assert "firewall" not in broken.advice
 
 
-def test_who_is_gone_does_not_go_on_to_send() -> None:
-    """Its machine was unplugged; that it acknowledges nothing is not to be seen where only requests were captured."""
+def test_an_unplugged_server_is_gone_in_a_capture_of_only_the_packets_to_servers() -> None:
+    """Such a capture has no ACKs from any server, so their absence is not evidence."""
     port = (9000).to_bytes(2, "big")
     finding = part_of("unplugged-same-network", lambda data: data[36:38] == port).findings[0]
     assert (finding.kind, finding.servers[0]) == ("server_gone", "10.77.0.2")
@@ -182,11 +182,11 @@ def test_a_healthy_cluster_has_no_findings(name: str) -> None:
     assert {finding.severity for finding in report(name).findings} <= {"note"}
 
 
-def test_the_first_server_of_lxd_has_not_moved_because_it_does_not_know_its_address() -> None:
+def test_the_placeholder_address_of_the_first_lxd_server_is_not_a_move() -> None:
     assert "server_moved" not in {finding.kind for finding in report("lxd-leader-killed").findings}
 
 
 def test_a_link_that_is_blocked_after_all_partitions_have_healed_is_a_finding_of_its_own() -> None:
-    """By the log of the run, server 2 dropped the packets of server 1 three seconds after the last partition."""
+    """According to the run's log, server 2 dropped server 1's packets three seconds after the last partition."""
     findings = analyze(PCAPS / "s7-canon-0.18.1-pv.pcap").root_causes
     assert [finding.servers for finding in findings if finding.kind == "lost_one_way"] == [(2, 1)]
