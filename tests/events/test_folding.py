@@ -26,7 +26,7 @@ NOON = 12 * 3600 * SECOND
 
 
 class Reader:
-    """Reads the lines of events, while the capture goes on."""
+    """Reads the event lines while the capture continues."""
 
     def __init__(self) -> None:
         self.text = EventText(Clock(), Style(), None)

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from raft_dissect.events import ClusterEvent
 
 IPV4_SOURCE = slice(26, 30)
-"""Behind an Ethernet header."""
+"""The offsets assume an Ethernet header."""
 
 
 def places(found: Iterable[ClusterEvent], kind: str) -> Counter[object]:
@@ -72,22 +72,22 @@ def test_a_lost_leadership_ends_as_soon_as_another_begins() -> None:
     script = Script().append(1, 2, 2, (1, 1), command(2)).append(1, 3, 2, (1, 1), command(2))
     script.result(2, 1, 2, 2).result(3, 1, 2, 2).kill(1).wait(200)
     script.ask(2, 3, 3, (2, 2)).vote(3, 2, 3, 1).append(2, 3, 3, (2, 2))
-    assert reigns(script) == [("leader", 2, 1), ("leader", 3, 2), ("leader_ended", 2, 1)]
+    assert leader_events(script) == [("leader", 2, 1), ("leader", 3, 2), ("leader_ended", 2, 1)]
 
 
 def test_a_leader_that_sends_just_before_its_successor_has_not_returned() -> None:
     script = Script().append(1, 2, 2, (1, 1), command(2)).result(2, 1, 2, 2)
     script.at(2010).append(1, 2, 2, (2, 2)).ask(3, 2, 3, (2, 2)).vote(2, 3, 3, 1).append(3, 2, 3, (2, 2))
-    assert reigns(script) == [("leader", 2, 1), ("leader", 3, 3), ("leader_ended", 2, 1)]
+    assert leader_events(script) == [("leader", 2, 1), ("leader", 3, 3), ("leader_ended", 2, 1)]
 
 
-def test_a_queued_heartbeat_of_a_former_leader_is_no_leadership() -> None:
+def test_a_queued_heartbeat_of_a_former_leader_starts_no_leadership() -> None:
     """Its message was queued for a connection."""
     script = Script().append(2, 3, 3, (1, 1)).result(3, 2, 3, 1).at(500).append(1, 3, 2, (1, 1))
-    assert reigns(script) == [("leader", 3, 2)]
+    assert leader_events(script) == [("leader", 3, 2)]
 
 
-def reigns(script: Script) -> list[tuple[object, ...]]:
+def leader_events(script: Script) -> list[tuple[object, ...]]:
     return sorted(
         (event.kind, event.fact.term, event.fact.leader)
         for event in events(script.packets())
