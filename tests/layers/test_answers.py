@@ -137,7 +137,7 @@ def test_copies_of_a_sessions_packets_are_equal_and_still_pair(duplicate: Any) -
     assert len(copied.sr()[1]) == 1
 
 
-def test_a_pickled_message_does_not_take_the_capture_along() -> None:
+def test_a_pickled_message_does_not_include_the_capture() -> None:
     assert b"Observations" not in pickle.dumps(session("s1-canon-0.18.1")[-1])
 
 

@@ -77,7 +77,7 @@ def test_segments_on_a_bound_port_are_requests_and_responses() -> None:
     finally:
         unbind(9000)
     found = [type(packet[TCP].payload) for packet in packets if TCP in packet and len(packet[TCP].payload)]
-    # The protocol word stands alone, and the first request has no other before it.
+    # The protocol word has its own segment, so no other request precedes the first one.
     assert set(found) == {Raw, DqliteRequest, DqliteResponse} or DqliteClient in found
     assert (found.count(DqliteRequest), found.count(DqliteResponse)) == (91, 91)
     assert all(bytes(packet) == bytes(Ether(bytes(packet))) for packet in packets[:50])
@@ -90,7 +90,7 @@ def test_tcp_session_yields_client_messages() -> None:
     finally:
         unbind(9000)
     found = [type(layer) for packet in packets for layer in packet.iterpayloads()]
-    # 41 requests, of which the first of each connection is put together with the protocol word before it.
+    # 41 requests, of which the first on each connection is merged with the preceding protocol word.
     assert [found.count(item) for item in (DqliteClient, DqliteRequest, DqliteResponse)] == [11, 30, 40]
 
 

@@ -199,7 +199,7 @@ def test_an_invalid_message_is_recognised_if_its_lengths_match_the_data() -> Non
     assert Raft(bytes(snapshot) + b"and more").layers() == [Raw]
 
 
-def test_equal_messages_are_equal() -> None:
+def test_messages_compare_by_type_and_fields() -> None:
     assert RequestVote(term=3) == RequestVote(term=3)
     assert RequestVote(term=3) != RequestVote(term=4)
     assert RequestVote() != TimeoutNow()

@@ -207,7 +207,7 @@ TIDY = ["s1-canon-0.11.3.pcap", "s1-canon-0.18.1.pcap", "s1-gso-cowsql-0.22.1.pc
 @pytest.mark.parametrize("capture", TRUTH if EVERY else [SMALL, COOKED])
 def test_raft_session_finds_every_message_of_a_real_capture_with_its_bytes(capture: str) -> None:
     packets = sniff(offline=str(PCAPS / capture), session=RaftSession)
-    # The truth knows only whole messages, and those of streams whose handshake the capture holds.
+    # The truth file counts only complete messages, on streams whose handshake was captured.
     known = [p for p in packets if not p.evidence.partial and p.evidence.stream.handshake]
     assert counted(known) == TRUTH[capture]
     for packet in known:
@@ -394,7 +394,7 @@ def test_scapy_options_apply_to_messages() -> None:
     votes = sniff(offline=source, session=RaftSession, lfilter=lambda packet: RequestVote in packet)
     assert len(votes) == TRUTH[SMALL]["RequestVote"]
     assert len(sniff(offline=source, session=RaftSession, count=5)) == 5
-    # Two votes are asked for and given before the first of them.
+    # Two vote requests and their results precede the first AppendEntries.
     assert len(sniff(offline=source, session=RaftSession, stop_filter=lambda p: AppendEntries in p)) == 5
 
 
