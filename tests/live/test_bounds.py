@@ -49,7 +49,7 @@ class Growth(View):
 def test_memory_stops_growing_once_history_is_trimmed(
     shorter: int, minutes: int, most: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each minute has an election, connections that end and begin, strangers, a snapshot and a configuration.
+    """Each minute has an election, reconnects, a port scan, a snapshot and a configuration.
 
     `shorter` scales down the minutes and the retention times. Each minute may retain `most` blocks of about 100 bytes,
     until hundreds of configurations and entries are known.

@@ -55,7 +55,7 @@ def view() -> Iterator[MetricsView]:
         yield metrics
 
 
-# What the servers logged
+# Agreement with the servers' logs
 
 
 @pytest.mark.parametrize("file", FILES)
@@ -108,7 +108,7 @@ def test_snapshots_are_those_that_the_servers_logged() -> None:
     }
 
 
-def test_servers_reach_what_they_logged_at_their_end() -> None:
+def test_final_server_states_match_the_logs() -> None:
     run = "s5-canon-0.18.1"
     found = of_file(f"{run}.pcap")
     (last, *_) = captures.truth(run)["leaders_by_term"]["6"]
@@ -157,8 +157,8 @@ def test_an_unseen_server_has_no_state_without_a_leader() -> None:
         packet for packet in captures.packets("s6-canon-0.18.1.pcap") if bytes([10, 77, 77, 4]) not in packet.data[:40]
     ]
     known = packets[: next(at for at, item in enumerate(packets) if item.time_ns - packets[0].time_ns > 2 * SECOND)]
-    stranger = known[-1]._replace(data=bytes(60), time_ns=known[-1].time_ns + 5 * SECOND)
-    found = scraped(numbered([*known, stranger]))
+    non_raft = known[-1]._replace(data=bytes(60), time_ns=known[-1].time_ns + 5 * SECOND)
+    found = scraped(numbered([*known, non_raft]))
     assert not any(found.get("raft_dissect_cluster_has_leader").values())
     assert found.one("raft_dissect_server_info", server="4", role="spare") == 1
     states = found.get("raft_dissect_server_state", cluster="1")
@@ -289,7 +289,7 @@ def scrapes(file: str) -> list[Scrape]:
 
 
 @pytest.mark.parametrize("file", [MIDWAY, *(["s2-cowsql-0.22.1.pcap", "s4-64k-canon-0.9.0.pcap"] if EVERY else [])])
-def test_counters_never_go_back(file: str) -> None:
+def test_counters_never_decrease(file: str) -> None:
     before: dict[Series, float] = {}
     for scrape in scrapes(file):
         counters = {
@@ -325,7 +325,7 @@ def test_the_endpoint_serves_before_the_first_packet(view: MetricsView) -> None:
     assert not found.get("raft_dissect_last_update_timestamp_seconds")
 
 
-def test_the_end_of_the_capture_shows(view: MetricsView) -> None:
+def test_the_capturing_gauge_drops_to_zero_at_the_end(view: MetricsView) -> None:
     view.tick(snapshot())
     assert Scrape(view).one("raft_dissect_capturing") == 1
     view.finish(snapshot())
@@ -366,11 +366,11 @@ def test_a_server_of_the_configuration_is_never_dropped(view: MetricsView) -> No
 
 
 def test_too_many_servers_and_clusters_are_counted_and_not_shown(view: MetricsView) -> None:
-    strangers = [server(f"10.1.1.1:{port} (sender)", seen_ns=port, term=1) for port in range(1, 2000)]
+    unidentified = [server(f"10.1.1.1:{port} (sender)", seen_ns=port, term=1) for port in range(1, 2000)]
     members = [server(number, role="voter", term=1) for number in range(3)]
     known = [server(3, seen_ns=0, term=1)]
     more = [cluster(server(1), number=number) for number in range(1, 100)]
-    view.tick(snapshot(cluster(*strangers, *members, *known), *more, now_ns=2000))
+    view.tick(snapshot(cluster(*unidentified, *members, *known), *more, now_ns=2000))
     found = Scrape(view)
     names = {name for _, name in found.get("raft_dissect_server_term")}
     assert len(names) == MAX_SERVERS

@@ -14,7 +14,7 @@ from tests.support.drive.scrapes import FILES, of_file
 from tests.support.paths import ROOT
 
 
-def test_names_keep_to_the_conventions_of_prometheus() -> None:
+def test_names_follow_the_prometheus_conventions() -> None:
     """See "Metric and label naming" in Prometheus's documentation."""
     for metric in METRICS:
         assert metric.name.startswith("raft_dissect_")
@@ -90,7 +90,7 @@ def test_current_values_use_instant_queries() -> None:
     assert all(target["instant"] and not target["range"] for panel in now for target in panel["targets"])
 
 
-def test_the_dashboard_shows_what_an_operator_asks_for() -> None:
+def test_the_dashboard_queries_the_key_metrics() -> None:
     asked = {name for query in queries() for name in re.findall(r"raft_dissect_(\w+)", query)}
     assert asked >= {
         *("server_state", "cluster_term", "cluster_has_leader", "server_lag_entries", "server_heartbeat_age_seconds"),
@@ -102,7 +102,7 @@ def test_the_dashboard_shows_what_an_operator_asks_for() -> None:
 
 
 def test_the_dashboard_has_the_fields_that_grafana_requires() -> None:
-    """The parts of Grafana's dashboard model that a dashboard needs; panels lie beside each other on 24 columns."""
+    """Checks the required parts of Grafana's dashboard model. Panels must not overlap on its 24-column grid."""
     found = dashboard()
     assert (found["id"], found["schemaVersion"]) == (None, 38)
     assert found["title"]

@@ -161,13 +161,13 @@ def test_a_missing_package_is_reported_with_its_install_command() -> None:
 
 
 @pytest.fixture
-def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+def long_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """Raise the client timeout to a minute, so that it cannot explain an earlier close."""
     monkeypatch.setattr("raft_dissect.live.metrics.endpoint._SLOW_SECONDS", 60)
 
 
-@pytest.mark.usefixtures("patient")
-def test_nothing_is_left_when_it_is_closed() -> None:
+@pytest.mark.usefixtures("long_timeout")
+def test_closing_the_endpoint_leaves_nothing_behind() -> None:
     """Even with a client that has connected and sends nothing."""
     threads = threading.active_count()
     view = MetricsView(ANYWHERE)
@@ -201,7 +201,7 @@ def test_non_http_clients_and_disconnects_do_no_harm(view: MetricsView, capfd: p
     assert capfd.readouterr() == ("", "")
 
 
-@pytest.mark.usefixtures("patient")
+@pytest.mark.usefixtures("long_timeout")
 def test_connections_beyond_the_limit_are_closed_at_once() -> None:
     with MetricsView(ANYWHERE) as view:
         clients = [socket.create_connection(view.address, timeout=30) for _ in range(33)]

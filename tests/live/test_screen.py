@@ -78,8 +78,8 @@ def test_the_timeline_shows_the_logged_leaders_in_order() -> None:
     async def check(view: Shown) -> None:
         line = view.panel("leaders")[0]
         assert [(int(a), b) for a, b in re.findall(r"\[=*(\d) (?:term |t)(\d+)=*\]", line)] == leaders
-        assert "." in line  # nobody led after each kill
-        # 18.3 s were captured, and 30 s fill the line: the first cells are from before.
+        assert "." in line  # no leader after each kill
+        # The line spans 30 s, of which 18.3 s were captured, so its first cells are blank.
         assert line.startswith(" " * 40)
         await view.press("plus", "plus")
         assert "10 s ago" in view.panel("leaders")[1]
@@ -118,10 +118,10 @@ def test_the_time_without_a_leader_is_shown() -> None:
     """Server 1 is stopped first, and the leader's last message is 9.08 s into the capture."""
     packets = captures.packets("lo-cowsql-0.22.1.pcap")
     known = packets[: within(packets, 9.2)]
-    stranger = known[-1]._replace(data=bytes(60), time_ns=packets[0].time_ns + 13 * SECOND)
+    non_raft = known[-1]._replace(data=bytes(60), time_ns=packets[0].time_ns + 13 * SECOND)
 
     async def run() -> None:
-        async with shown([*known, stranger]) as view:
+        async with shown([*known, non_raft]) as view:
             assert view.panel("cluster")[0].startswith("no leader for 3.9 s")
             assert [row(view, server)[1] for server in "123"] == ["down", "unknown", "unknown"]
 
@@ -182,8 +182,8 @@ def test_the_ladder_has_the_last_messages_with_arrows_between_their_servers(size
     run_screen_test(STEADY, check, size=size)
 
 
-def test_both_ends_of_a_message_are_named_where_servers_are_too_many_to_draw() -> None:
-    """Of five servers only the hosts are known, since their connections are older than the capture."""
+def test_both_ends_of_a_message_are_named_when_there_are_too_many_servers_to_draw() -> None:
+    """The five servers are known only by host, because their connections predate the capture."""
     packets = captures.packets("s1-5n-cowsql-0.22.1.pcap")
     known = [packet for packet in packets if packet.time_ns >= packets[0].time_ns + SECOND]
 
@@ -239,7 +239,7 @@ def test_a_message_is_shown_field_by_field() -> None:
     run_screen_test(SNAPSHOT, check)
 
 
-def test_a_filter_chooses_messages_and_events_by_server_term_and_words() -> None:
+def test_a_filter_selects_messages_and_events_by_server_term_and_text() -> None:
     async def check(view: Shown) -> None:
         await view.press("slash")
         await view.write("server=1 term=6")
@@ -273,7 +273,7 @@ def test_a_filter_error_stays_until_it_is_corrected() -> None:
     run_screen_test(STEADY, check, 2)
 
 
-def test_a_pause_stops_the_picture_while_packets_are_taken() -> None:
+def test_pausing_freezes_the_display_while_packets_are_still_processed() -> None:
     async def check(view: Shown) -> None:
         await view.press("p")
         before = view.lines[1:]
@@ -301,7 +301,7 @@ def test_the_view_stays_open_after_the_capture_ends() -> None:
     run_screen_test(STEADY, check, 2)
 
 
-def test_ctrl_c_leaves_the_view_while_packets_come() -> None:
+def test_ctrl_c_exits_the_view_while_packets_arrive() -> None:
     async def check(view: Shown) -> None:
         await view.press("ctrl+c")
         assert not view.app.is_running
@@ -320,7 +320,7 @@ def test_clusters_with_the_same_ids_are_shown_one_at_a_time() -> None:
                 assert f"cluster {number} of 2: " in view.panel("cluster")[0]
                 servers = "\n".join(view.panel("servers"))
                 assert ("10.77." in servers) != ("10.88." in servers)
-                # Both ended with a leader that nobody disputed.
+                # Both ended with an undisputed leader.
                 assert "CANDIDATE" not in servers
                 terms |= {int(row(view, server)[3]) for server in "123"}
                 reported = [line for line in view.panel("events")[1:] if "cluster" in line]

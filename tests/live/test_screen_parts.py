@@ -159,7 +159,7 @@ def test_a_second_with_too_many_messages_is_sampled_and_rare_ones_are_seen() -> 
         *(["s2-cowsql-0.22.1.pcap", "s6-canon-0.18.1.pcap", "s7-cowsql-0.22.1-nopv.pcap"] if EVERY else []),
     ],
 )
-def test_leaders_of_the_picture_are_those_that_the_servers_logged(file: str) -> None:
+def test_displayed_leaders_are_those_that_the_servers_logged(file: str) -> None:
     logged = captures.truth(captures.run_of(file))["leaders_by_term"]
     view = ScreenView()
     Loop(Dissection(PCAPS / file), [view]).run()
@@ -176,7 +176,7 @@ def test_leaders_of_the_picture_are_those_that_the_servers_logged(file: str) -> 
         assert 0 <= first.begin_ns / 1e9 - found[0]["t"] < 0.3
 
 
-def test_rejections_in_a_row_are_one_event() -> None:
+def test_consecutive_rejections_are_one_event() -> None:
     view = ScreenView()
     Loop(Dissection(PCAPS / "s4-64k-canon-0.18.1.pcap"), [view]).run()
     printed = [event for event in view.picture.events if event.kind == "rejection"]
@@ -222,7 +222,7 @@ def test_fields_of_every_message_add_up_to_its_bytes(file: str) -> None:
 
 
 @given(st.binary(max_size=400), st.sampled_from([1, 2, 3, 4, 5, 6, 7]), st.integers(0, 3), st.integers(0, 600))
-def test_whatever_a_header_holds_its_fields_are_printable(data: bytes, type_: int, version: int, more: int) -> None:
+def test_fields_of_any_header_are_printable(data: bytes, type_: int, version: int, more: int) -> None:
     preamble = wire.Preamble(type_, version, len(data) + more, more % 2 == 0)
     kept = SampledMessage(
         0, False, Place(0, 1), 0, "a", "b", None, "name", "", "", None, preamble, data, None, None, None

@@ -127,10 +127,10 @@ def test_the_screen_renders_intact_and_reads_keys_from_the_terminal(tmp_path: Pa
         opened.tmux("send-keys", "Escape")
         opened.wait_for(is_drawn)
         opened.tmux("send-keys", "q")
-        assert_given_back(opened, None)
+        assert_restored(opened, None)
 
 
-def assert_given_back(opened: Terminal, number: int | None) -> None:
+def assert_restored(opened: Terminal, number: int | None) -> None:
     """The terminal shows its earlier content, followed by the final message."""
     lines = opened.wait_for(lambda text: "code" in text)
     packets = within(captures.packets(STEADY), SECONDS)
@@ -143,7 +143,7 @@ def test_a_signal_restores_the_terminal(tmp_path: Path, number: signal.Signals) 
     with terminal(tmp_path, f"echo before; {program(STEADY, str(SECONDS))}") as opened:
         opened.wait_for(is_drawn)
         os.kill(opened.pid, number)
-        assert_given_back(opened, int(number))
+        assert_restored(opened, int(number))
 
 
 @needs_tmux
