@@ -77,7 +77,7 @@ def test_public_names_import_and_only_raft_session_needs_scapy() -> None:
     assert (run.stdout, run.stderr) == ("False\n", "")
 
 
-def test_the_module_api_needs_no_import_of_its_own() -> None:
+def test_the_api_module_is_available_without_importing_it() -> None:
     script = "import raft_dissect; print(raft_dissect.api.audit.__name__, raft_dissect.api.events.__name__)"
     run = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, cwd=ROOT, check=False)
     assert (run.stdout, run.stderr) == ("audit events\n", "")

@@ -107,7 +107,7 @@ def outcome(function: Callable[..., object], *arguments: object) -> tuple[str, o
         return type(error).__name__, str(error)
 
 
-# --- What is captured on interfaces, and written ---
+# --- Capturing on interfaces, and writing ---
 
 
 class RingPacket(NamedTuple):

@@ -86,7 +86,7 @@ def test_it_installs_the_wireshark_dissector(pyz: Path, tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.rglob("*.lua")] == ["craft.lua"]
 
 
-def test_a_missing_package_is_installed_into_a_new_environment(pyz: Path, tmp_path: Path) -> None:
+def test_the_hint_for_a_missing_package_creates_a_new_environment(pyz: Path, tmp_path: Path) -> None:
     capture = tmp_path / "capture.zst"
     capture.write_bytes(b"\x28\xb5\x2f\xfd" + bytes(100))
     python = Path(sys.base_prefix, "bin", "python3")
