@@ -1,4 +1,4 @@
-"""The formats of the audit: valid by their schemas, complete, and harmless whatever the wire brought."""
+"""The audit's output formats are valid against their schemas, complete, and safe for any captured text."""
 
 from __future__ import annotations
 
@@ -58,12 +58,12 @@ NOTE = WARNING._replace(severity="note", message="Nobody led for 1 s.")
 HOSTILE = "<b>&\x00\x1b[2J\u202e\ud800\uffff]](http://x) {0} %s é \" ' `a` | --> ]]>"
 
 NAME = HOSTILE.replace("\ud800", "\udcff")
-"""As a name of a file, in which Python writes a byte that is no text like that."""
+"""The same as a file name, in which Python represents an undecodable byte by this surrogate."""
 
 
 @cache
 def junit_schema() -> Any:
-    """Made when it is needed, because that takes longer than all else that this file has to prepare."""
+    """Built lazily, because it takes longer than all other set-up in this file."""
     import xmlschema
 
     return xmlschema.XMLSchema(str(TEST_DATA / "junit-10.xsd"))
@@ -96,14 +96,14 @@ def audited(
 
 
 def sarif(result: Audited) -> dict[str, Any]:
-    """The SARIF log, after its way through a file and through the schema."""
+    """The SARIF log, after a JSON round trip and schema validation."""
     log: dict[str, Any] = json.loads(json.dumps(audit_sarif(result, Clock())))
     jsonschema.validate(log, SARIF, cls=jsonschema.Draft4Validator)
     return log
 
 
 def junit(result: Audited, fail_on: FailOn = "error") -> ElementTree.Element:
-    """The JUnit document, after its way through a parser and through the schema."""
+    """The JUnit document, after parsing and schema validation."""
     text = audit_junit(result, Clock(), fail_on)
     junit_schema().validate(text)
     return ElementTree.fromstring(text)
@@ -123,7 +123,7 @@ def lines(result: Audited, width: int | None = 80) -> list[str]:
 # Text
 
 
-def test_most_severe_comes_first_and_one_rule_stays_together() -> None:
+def test_findings_are_sorted_by_severity_and_grouped_by_rule() -> None:
     printed = lines(audited(NOTE, WARNING, SUSPECT, VIOLATION, VIOLATION._replace(peer=3)))
     heads = [line.split()[:2] for line in printed if line.startswith("  ") and not line.startswith("   ")]
     assert heads[:4] == [["violation", "MON-06"], ["suspect", "MON-02"], ["warning", "LIVE-02"], ["note", "LIVE-02"]]
@@ -178,7 +178,7 @@ def test_hostile_text_is_harmless_in_text(width: int | None) -> None:
     assert "\\x1b" in printed
 
 
-def test_endless_text_is_cut() -> None:
+def test_very_long_text_is_truncated() -> None:
     assert len("".join(lines(audited(VIOLATION._replace(message="x" * 100_000))))) < 3000
 
 
@@ -204,7 +204,7 @@ def test_sarif_results_have_level_place_and_evidence() -> None:
     assert "B5" in first["message"]["text"]
 
 
-def test_sarif_fingerprint_does_not_depend_on_when_something_was_found() -> None:
+def test_sarif_fingerprint_does_not_depend_on_the_time_of_the_finding() -> None:
     later = VIOLATION._replace(place=at(99, 7000), evidence=(at(99, 7000),), times=1, last=None)
     other = VIOLATION._replace(peer=3)
     (log_run,) = sarif(audited(VIOLATION, later, other))["runs"]
@@ -219,7 +219,7 @@ def test_sarif_says_how_often_rules_were_evaluated() -> None:
     assert [reason["reason"] for reason in by_rule["MON-03"]["notEvaluated"]] == ["gap", "cut_short"]
 
 
-def test_hostile_text_is_no_link_and_no_placeholder_in_sarif() -> None:
+def test_hostile_text_forms_no_link_or_placeholder_in_sarif() -> None:
     result = audited(VIOLATION._replace(message=HOSTILE))._replace(files=(NAME, "-", "/tmp/a b:c.pcap", "a:b"))
     (log_run,) = sarif(result)["runs"]
     text = log_run["results"][0]["message"]["text"]
@@ -258,7 +258,7 @@ def test_junit_has_a_case_for_each_rule() -> None:
     assert case(root, TERM).find("failure") is None
 
 
-def test_junit_skips_what_was_never_evaluated_and_says_why() -> None:
+def test_junit_skips_unevaluated_rules_with_the_reason() -> None:
     root = junit(audited())
     marks = {rule.id: case(root, rule).find("skipped") for rule in (SNAPSHOTS, TERM, APPEND)}
     skip = marks["SN-01"]
@@ -277,7 +277,7 @@ def test_junit_skips_what_was_never_evaluated_and_says_why() -> None:
         ("never", set()),
     ],
 )
-def test_junit_fails_where_the_run_does(fail_on: FailOn, failing: set[str]) -> None:
+def test_junit_failures_follow_fail_on(fail_on: FailOn, failing: set[str]) -> None:
     findings = (VIOLATION, SUSPECT, WARNING)
     root = junit(audited(*findings), fail_on)
     failed = [item for item in root.iter("testcase") if item.find("failure") is not None]
@@ -286,11 +286,11 @@ def test_junit_fails_where_the_run_does(fail_on: FailOn, failing: set[str]) -> N
         assert fails([finding], fail_on) == (finding.rule.id in failing)
 
 
-def test_notes_fail_only_where_they_are_named() -> None:
+def test_notes_fail_only_with_fail_on_note() -> None:
     assert [fails([NOTE], fail_on) for fail_on in ("error", "warning", "note", "never")] == [False, False, True, False]
 
 
-def test_hostile_text_is_no_markup_in_junit() -> None:
+def test_hostile_text_forms_no_markup_in_junit() -> None:
     result = audited(VIOLATION._replace(message=HOSTILE))._replace(files=(NAME,))
     text = audit_junit(result, Clock(), "error")
     junit_schema().validate(text)

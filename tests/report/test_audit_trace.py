@@ -1,4 +1,4 @@
-"""The trace of states: what a reader of the Raft paper expects of each server, from what packets show."""
+"""The state trace: each server's state in the terms of the Raft paper, as far as packets show it."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ Line = dict[str, Any]
 
 VOTER = 1
 KEYS = ["type", "term", "from", "to", "entries", "logTerm", "index", "commit", "vote", "reject", "rejectHint"]
-"""Of a message in the traces of etcd-io/raft."""
+"""The keys of a message in the traces of etcd-io/raft."""
 
 
 def trace(script: Script) -> list[Line]:
@@ -91,7 +91,7 @@ def test_a_state_reflects_what_the_server_has_sent() -> None:
     assert (answer["log"], answer["msg"]["index"], answer["msg"]["reject"]) == (2, 2, False)
 
 
-def test_what_was_not_shown_is_named_as_unknown() -> None:
+def test_unobserved_state_is_listed_as_unknown() -> None:
     lines = trace(cluster())
     first = lines[0]
     assert first["event"]["state"] == {"term": 0, "vote": "0", "commit": 0}
@@ -119,7 +119,7 @@ def test_pre_votes_are_left_out() -> None:
 
 
 def test_queued_request_is_received_only_when_its_receiver_has_its_term() -> None:
-    """The old leader goes on in its term after a request of a higher one is on its way to it."""
+    """The old leader continues in its term while a request with a higher term is in flight to it."""
     script = cluster().ask(2, 1, 3, (2, 2)).append(1, 3, 2, (2, 2)).vote(1, 2, 3, 1)
     names = events(trace(script))
     request = names.index(("ReceiveRequestVoteRequest", "1"))
@@ -128,7 +128,7 @@ def test_queued_request_is_received_only_when_its_receiver_has_its_term() -> Non
 
 
 def test_a_leader_whose_election_was_not_captured_does_not_start_as_a_follower() -> None:
-    """What reaches it in its own term comes behind its election, however late its own first message is seen."""
+    """Messages that it receives in its own term follow its election, however late its own first message is seen."""
     lines = trace(Script().result(2, 1, 2, 5).append(1, 2, 2, (2, 5)).append(1, 2, 2, (2, 5)))
     assert [name for name, nid in events(lines) if nid == "1"] == [
         "InitState",
@@ -193,8 +193,8 @@ WHOLE = ("s5-canon-0.18.1", "s1-canon-0.9.0", "s7-cowsql-0.22.1-nopv") if EVERY 
 
 
 @pytest.mark.parametrize("name", WHOLE)
-def test_real_capture_has_every_message_and_what_servers_logged(name: str) -> None:
-    """Who led in which term, and the votes that they wrote to disk; terms only grow."""
+def test_trace_of_a_real_capture_has_every_message_and_matches_the_logs(name: str) -> None:
+    """Checks the leader of each term and the persisted votes, and that terms never decrease."""
     lines = run("audit", "--trace", "-", f"{name}.pcap").records
     sent = Counter(line["event"]["msg"]["type"] for line in lines if line["how"] == "observed")
     known = {"AppendEntries": "MsgApp", "AppendEntriesResult": "MsgAppResp", "InstallSnapshot": "MsgSnap"}

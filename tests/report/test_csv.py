@@ -145,7 +145,7 @@ def test_a_mistyped_table_name_creates_no_folder(tmp_path: Path) -> None:
     assert "cannot write output" in done.err
 
 
-def test_one_result_goes_to_standard_output() -> None:
+def test_only_one_output_may_go_to_standard_output() -> None:
     for options in (["--json"], ["--trace", "-"], ["--at", "02:53:40"]):
         done = run("report", "--csv", "leaders", *options, FILE)
         assert (done.code, done.out) == (2, "")
@@ -179,7 +179,7 @@ def test_every_list_of_facts_is_in_the_table() -> None:
     assert set(facts.ClusterFacts._fields) - scalars - for_diagnosis <= set(FACTS)
 
 
-def test_the_table_of_facts_names_attributes_that_facts_have() -> None:
+def test_the_table_of_facts_names_existing_attributes() -> None:
     for fact in FACTS.values():
         if fact.type:
             kind = getattr(facts, fact.type)

@@ -427,7 +427,7 @@ def test_repeated_candidacies_are_not_drawn_as_continuous(tmp_path: Path) -> Non
 
 
 def test_elections_of_a_timeline_take_little_memory() -> None:
-    """A storm has tens of thousands, and the picture has room for a few texts."""
+    """A storm has tens of thousands of elections, but the drawing has room for only a few labels."""
     rounds = tuple(
         Election(number + 2, 1, False, (2, 3), (2, 3), (), (), "won", 1.0, "heartbeats_absent", place(number))
         for number in range(1000)

@@ -81,9 +81,9 @@ def test_a_report_without_findings_says_so_in_one_line() -> None:
 
 
 def test_the_first_line_has_the_leader_and_the_fault_tolerance() -> None:
-    reigns = (Leadership(2, 1, at(0), at(10), "capture_end"),)
+    leaders = (Leadership(2, 1, at(0), at(10), "capture_end"),)
     servers = tuple(SERVERS[0]._replace(name=id_) for id_ in (1, 2, 3))
-    facts = NOTHING._replace(servers=servers, leaders=reigns, end=at(10))
+    facts = NOTHING._replace(servers=servers, leaders=leaders, end=at(10))
     gone = Absence(3, "gone", at(4), at(4), None)
     assert (
         status_of(facts)
@@ -94,8 +94,8 @@ def test_the_first_line_has_the_leader_and_the_fault_tolerance() -> None:
         "2/3 servers up; one more failure loses quorum."
     )
     both = gone, gone._replace(server=2)
-    nobody = facts._replace(leaders=(), leaderless=(Leaderless(at(2), at(10)),), absences=both)
-    assert status_of(nobody) == "No leader since 00:00:02. 1/3 servers up; quorum needs 2."
+    leaderless = facts._replace(leaders=(), leaderless=(Leaderless(at(2), at(10)),), absences=both)
+    assert status_of(leaderless) == "No leader since 00:00:02. 1/3 servers up; quorum needs 2."
     elsewhere = facts._replace(leaders=(), leader_unknown=(LeaderUnknown(at(2), at(10), "voter_has_leader"),))
     assert status_of(elsewhere) == (
         "Leader unknown: a voter follows a leader that is not in the capture. 3/3 servers up; quorum needs 2."
@@ -423,7 +423,7 @@ def test_terminals_without_blocks_get_ascii() -> None:
     assert out.isascii()
 
 
-# Who led
+# The leader at a given time
 
 
 def test_the_leader_at_a_time_matches_the_logs() -> None:
