@@ -134,7 +134,7 @@ def test_no_leader_is_seen_during_leaderless_periods(run: Run) -> None:
     for gap in run.facts.leaderless:
         assert gap.first <= gap.last
         inside = [place for place in from_leaders if gap.first < place < gap.last]
-        # Only what a former leader still had in its queue.
+        # Only messages that a former leader still had in its queue.
         terms = {leadership.term for leadership in run.facts.leaders if leadership.first < gap.first}
         late = [m for m in run.messages if m.place in inside and m.fields["term"] not in terms]
         assert not [message for message in late if message.name in FROM_LEADERS]
@@ -219,7 +219,7 @@ def test_elections_are_those_that_candidates_logged(run: Run) -> None:
 def test_elections_are_won_by_the_leaders_that_servers_logged(run: Run) -> None:
     real = [election for election in run.facts.elections if not election.pre_vote]
     won = Counter((election.term, election.candidate) for election in real if election.outcome == "won")
-    alone = {(1, run.ids[1])} if "raft_ids" in run.truth else set()  # dqlite's first server needs nobody's vote
+    alone = {(1, run.ids[1])} if "raft_ids" in run.truth else set()  # dqlite's first server needs no votes
     assert won == Counter(set(run.leaders) - alone)
     for election in real:
         if election.outcome in ("split", "lost"):
@@ -344,11 +344,11 @@ def test_snapshots_are_those_that_servers_logged(run: Run) -> None:
     if any("kind" in record for record in run.logged("snapshot_put")):
         put = [(r["server"], r["index"]) for r in run.logged("snapshot_put") if r["kind"] == "install"]
         assert installed == Counter(put)
-    elif snapshots:  # canonical 0.9.0 does not log the kind, but that it restored one
+    elif snapshots:  # canonical 0.9.0 logs only that it restored one, not the kind
         assert sum(installed.values()) == len(run.logged("fsm_restore"))
 
 
-def test_snapshot_cut_by_a_kill_is_reported_as_cut() -> None:
+def test_a_kill_during_entries_does_not_cut_a_snapshot() -> None:
     """Server 3 was killed while it sent entries, not a snapshot: that AppendEntries is unfinished."""
     run = load("s8-reorder10-canon-0.18.1.pcap")
     unfinished = [d for d in run.report.capture.diagnostics if d.kind == "unfinished"]
@@ -583,7 +583,7 @@ def of_configurations(run: Run) -> Kind:
     logged: dict[int, tuple[int, ServerName, float]] = {}
     records = [(r["conf_idx"], r) for r in run.logged("install_snapshot_sent")]
     for record in run.logged("config_entries_sent"):
-        # The log says where a message with changes begins and ends, and of the first entry what it is.
+        # The log has the index range of a message with changes, but the type of only its first entry.
         first = record["prev_idx"] + 1
         records += [(index, record) for index, _ in found if first <= index <= record["prev_idx"] + record["n"]]
     for index, record in sorted(records, key=lambda item: item[1]["t"]):
@@ -625,7 +625,7 @@ def test_report_has_every_event_in_order_and_at_its_logged_time(run: Run, name: 
         logged.setdefault(key, []).append(t)
     unlogged = [(key, times) for key, times in seen.items() if len(times) > len(logged.get(key, []))]
     assert not unlogged, f"in the report, but not in the log: {unlogged}"
-    # The first of several was logged first. Some that were logged were never written to the wire.
+    # Equal events are matched in order. Some logged ones were never written to the wire.
     early = [
         (key, at, t)
         for key, times in seen.items()
