@@ -54,7 +54,7 @@ def damaged(frame: bytes) -> bytes:
     return frame[:-1] + bytes([frame[-1] ^ 0x55])
 
 
-def before_the_card(frame: bytes, *, cut: bool) -> bytes:
+def with_offloaded_sum(frame: bytes, *, cut: bool) -> bytes:
     """A frame with checksum offload: the pseudo header sum, without the length under segmentation offload."""
     packet = Ether(frame)
     network = IP if IP in packet else IPv6
@@ -112,7 +112,7 @@ def test_without_checksums_the_first_copy_wins(connection: Connection, offload: 
     *start, first, _, last = parts(connection)
     frame = connection.data(B, STREAM.data[B:C])
     if offload != "none":
-        frame = before_the_card(frame, cut="without" in offload)
+        frame = with_offloaded_sum(frame, cut="without" in offload)
     copies = [damaged(frame), frame] if swapped else [frame, damaged(frame)]
     expected = bytearray(PAYLOAD)
     expected[C - A - 1] ^= 0x55 if swapped else 0

@@ -69,7 +69,7 @@ def test_rows_may_come_in_several_responses() -> None:
     assert [event.is_last for event in events if isinstance(event, ClientExchange)] == [False, False, True]
 
 
-def test_an_interrupted_query_is_answered_like_its_interrupt() -> None:
+def test_an_interrupted_query_and_its_interrupt_get_the_same_response() -> None:
     interrupt = encode_request("INTERRUPT", {"database": 0})
     dialogue = Dialogue().send(QUERY).answer(rows(1, end=MORE)).send(interrupt).answer(rows(2, end=MORE)).answer(EMPTY)
     events = client_events(dialogue.execute("BEGIN").packets())

@@ -200,7 +200,7 @@ def test_messages_inside_a_partly_lost_payload_are_not_emitted(
 
 
 def test_messages_inside_a_payload_whose_header_is_lost_come_with_a_gap() -> None:
-    """Nothing shows any more that they are inside a payload. The gap and the skipped bytes are reported."""
+    """Nothing shows that they are inside a payload. The gap and the skipped bytes are reported."""
     inner = GoldenStream(HANDSHAKE, [HEARTBEAT, RESULT, HEARTBEAT])
     outer = carrier(inner, "entry")
     data = HANDSHAKE.data + outer + RESULT.data + HEARTBEAT.data
@@ -217,7 +217,7 @@ def test_messages_inside_a_payload_whose_header_is_lost_come_with_a_gap() -> Non
     kinds = [getattr(event, "kind", event.__class__.__name__) for event in result.events]
     assert kinds[:4] == ["StreamOpened", "gap", "resync", "Message"]
     assert [message.type for message in result.messages][-2:] == [2, 1]
-    # Those of the inner stream end at bytes that are no message, and are followed by another resynchronisation.
+    # The inner stream's messages end at invalid bytes, which cause another resynchronisation.
     assert len(result.of_kind("resync")) == 2
 
 

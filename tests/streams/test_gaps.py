@@ -408,7 +408,7 @@ def test_a_truncated_midstream_capture_is_identified_by_two_messages() -> None:
         found = captures.contents(captures.run(packets[start:]).messages, offset=False)
         expected = captures.contents((m for m in whole.messages if m.first.frame > start), offset=False)
         assert found <= expected
-        # Until then it is not accepted, which costs the first message of each stream.
+        # The stream is not accepted until then, so its first message is lost.
         assert sum((expected - found).values()) <= len(streams)
 
 
@@ -429,7 +429,7 @@ def test_captured_fields_are_decoded() -> None:
         assert message.payload_length == (None if left < 56 + 48 else len(vector.data) - 56 - 48 - 8)
 
 
-# --- What a gap cost ---
+# --- The cost of a gap ---
 
 
 FIVE = GoldenStream(HANDSHAKE, [HEARTBEAT, APPEND, RESULT, HEARTBEAT, RESULT])

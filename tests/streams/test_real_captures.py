@@ -118,7 +118,7 @@ def test_an_independent_decoder_counted_the_same_and_nothing_is_missing(file: st
     assert (statistics.gaps, statistics.malformed, statistics.unfinished) == (0, 0, len(cut))
 
 
-def test_the_message_that_a_killed_server_left_unfinished() -> None:
+def test_a_message_that_a_killed_server_left_unfinished_is_reported() -> None:
     file = "s8-reorder10-canon-0.18.1.pcap"
     ((connection, _, name, start, end),) = truth(captures.run_of(file))["wire"][file]["not_raft_or_cut_streams"]
     (unfinished,) = run_file(file).of_kind("unfinished")

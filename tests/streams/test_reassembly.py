@@ -178,7 +178,7 @@ def test_the_syn_can_arrive_last() -> None:
     segments = connection.segments(stream.data, [100])
     result = run([*reversed(segments), connection.syn()])
     assert captures.contents(result.messages) == reference(stream)
-    # All of them are known with the SYN, and not only when the capture ends.
+    # All messages are emitted when the SYN arrives, not only when the capture ends.
     packets = capture([*segments, connection.syn(), connection.ack(0)])
     assert {message.place.frame for message in captures.run(packets[:-1]).messages} <= set(range(1, len(segments) + 1))
     engine = Engine()
@@ -326,7 +326,7 @@ def test_a_repeated_syn_is_not_a_new_connection() -> None:
     assert captures.contents(result.messages) == reference(stream)
 
 
-def test_a_new_connection_whose_old_one_was_seen_from_the_server_only() -> None:
+def test_a_new_connection_is_detected_after_a_one_sided_old_one() -> None:
     """The capture has only the server's side of the old connection."""
     stream = GoldenStream(golden_streams.HANDSHAKES[0], golden_streams.USUAL[:3])
     old = [Connection(server_isn=3_000_000_000).reply(offset, b"x" * 100) for offset in range(0, 300, 100)]
@@ -381,8 +381,8 @@ def test_data_after_a_gap_is_emitted_a_second_after_the_acknowledgement() -> Non
 
 @pytest.mark.parametrize("link", LINKS)
 @pytest.mark.parametrize("hosts", [("10.0.0.1", "10.0.0.2"), ("fd00::1", "fd00::2")])
-def test_every_link_layer_carries_the_same_messages(link: int, hosts: tuple[str, str]) -> None:
-    """A gap is given up a second after its acknowledgement, whatever packets follow."""
+def test_a_gap_is_handled_alike_on_every_link_layer(link: int, hosts: tuple[str, str]) -> None:
+    """A gap is abandoned a second after its acknowledgement, whatever packets follow."""
     stream = GoldenStream(golden_streams.HANDSHAKES[0], golden_streams.USUAL)
     connection = Connection(Address(hosts[0], 40000), Address(hosts[1], 9001), link=link)
     data = [connection.data(offset, data) for offset, data in pieces(stream.data, [50])]

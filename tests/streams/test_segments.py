@@ -43,7 +43,7 @@ def segment_over(source: Address, destination: Address, data: bytes = DATA, opti
     return network(source.host, destination.host, tcp(source, destination, 7, 9, PSH | ACK, data, options))
 
 
-def assert_is_it(segment: object, source: Address = CLIENT, destination: Address = SERVER) -> None:
+def assert_expected_segment(segment: object, source: Address = CLIENT, destination: Address = SERVER) -> None:
     assert isinstance(segment, Segment)
     assert endpoints_of(segment.key) == (Endpoint(*source), Endpoint(*destination))
     assert ports_of(segment.key) == (source.port, destination.port)
@@ -53,23 +53,23 @@ def assert_is_it(segment: object, source: Address = CLIENT, destination: Address
 @pytest.mark.parametrize("link", LINKS)
 @pytest.mark.parametrize("ends", [(CLIENT, SERVER), SIX], ids=["ipv4", "ipv6"])
 def test_every_link_type_carries_both_versions_of_ip(link: int, ends: tuple[Address, Address]) -> None:
-    assert_is_it(decode(LINKS[link](segment_over(*ends)), link), *ends)
+    assert_expected_segment(decode(LINKS[link](segment_over(*ends)), link), *ends)
 
 
 @pytest.mark.parametrize("link", [12, 14, 228])
-def test_raw_ip_has_several_numbers(link: int) -> None:
-    assert_is_it(decode(segment_over(CLIENT, SERVER), link))
+def test_raw_ip_is_decoded_under_each_of_its_link_type_numbers(link: int) -> None:
+    assert_expected_segment(decode(segment_over(CLIENT, SERVER), link))
 
 
 @pytest.mark.parametrize("family", ["02000000", "00000002", "18000000", "1c000000", "1e000000", "0000001e"])
 def test_the_address_family_of_a_loopback_header_is_ignored(family: str) -> None:
     ends = (CLIENT, SERVER) if "02" in family else SIX
-    assert_is_it(decode(bytes.fromhex(family) + segment_over(*ends), NULL), *ends)
+    assert_expected_segment(decode(bytes.fromhex(family) + segment_over(*ends), NULL), *ends)
 
 
 @pytest.mark.parametrize("tags", ["8100002a", "88a8002a8100002b", "9100002a"])
 def test_vlan_tags_are_skipped(tags: str) -> None:
-    assert_is_it(decode(ethernet(segment_over(CLIENT, SERVER), bytes.fromhex(tags))))
+    assert_expected_segment(decode(ethernet(segment_over(CLIENT, SERVER), bytes.fromhex(tags))))
 
 
 @pytest.mark.parametrize("tags", ["8100002a", "8100002a8100002b"])
@@ -77,19 +77,19 @@ def test_vlan_tags_after_a_cooked_header_are_skipped(tags: str) -> None:
     """As `tcpdump -i any` writes them, with the first ethertype in the header."""
     cooked = linux_sll2(segment_over(CLIENT, SERVER))
     behind = bytes.fromhex(tags)[2:] + cooked[:2] + cooked[20:]
-    assert_is_it(decode(bytes.fromhex(tags)[:2] + cooked[2:20] + behind, SLL2))
+    assert_expected_segment(decode(bytes.fromhex(tags)[:2] + cooked[2:20] + behind, SLL2))
 
 
 def test_ip_and_tcp_options_are_skipped() -> None:
     inner = tcp(CLIENT, SERVER, 7, 9, PSH | ACK, DATA, OPTIONS)
-    assert_is_it(decode(ethernet(ipv4(CLIENT.host, SERVER.host, inner, options=bytes([1] * 8)))))
+    assert_expected_segment(decode(ethernet(ipv4(CLIENT.host, SERVER.host, inner, options=bytes([1] * 8)))))
 
 
 def test_ipv6_extension_headers_are_skipped() -> None:
     inner = tcp(*SIX, 7, 9, PSH | ACK, DATA)
     destination_options = bytes([6, 1]) + bytes(14) + inner
     hop_by_hop = bytes([60, 0]) + bytes(6) + destination_options
-    assert_is_it(decode(ethernet(ipv6(SIX[0].host, SIX[1].host, hop_by_hop, protocol=0))), *SIX)
+    assert_expected_segment(decode(ethernet(ipv6(SIX[0].host, SIX[1].host, hop_by_hop, protocol=0))), *SIX)
 
 
 def test_padding_of_a_short_frame_is_not_payload() -> None:

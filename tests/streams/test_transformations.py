@@ -243,7 +243,7 @@ def test_lost_packets_cost_only_their_own_messages_and_are_reported(file: str, l
 
 @pytest.mark.parametrize("file", TRIED)
 @pytest.mark.parametrize("side", ["lower", "higher"])
-def test_one_side_of_each_connection_gives_all_that_it_sent(file: str, side: str) -> None:
+def test_one_side_of_each_connection_gives_all_its_messages(file: str, side: str) -> None:
     """The sides are distinguished by port: clients have the higher one."""
     kept = []
     for segment in segments(packets(file)):

@@ -206,7 +206,7 @@ def test_the_timestamp_is_used_if_there_is_no_identification() -> None:
     assert frames_of(result, "retransmission") == [10]
 
 
-def test_without_either_only_a_long_delay_within_one_file_counts() -> None:
+def test_without_identification_or_timestamp_only_a_long_delay_within_one_file_counts() -> None:
     connection = Connection()
     last = connection.data(200, DATA[200:300])
     before = capture([*(numbered(frame, 0) for frame in opened(connection)), last])
@@ -422,7 +422,7 @@ def test_events_of_other_protocols_are_not_reported() -> None:
     assert [event for event in result.events if isinstance(event, TransportEvent)] == []
 
 
-# --- What is never acknowledged ---
+# --- Unacknowledged segments ---
 
 
 def test_each_retransmission_is_reported_until_the_segment_is_acknowledged() -> None:
