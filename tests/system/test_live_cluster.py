@@ -135,7 +135,7 @@ def test_live_reports_what_servers_logged_and_nothing_else(lively: Lively) -> No
 
 
 @thorough
-def test_what_a_packet_proves_is_reported_within_a_second(lively: Lively) -> None:
+def test_events_are_reported_within_a_second_of_their_packet(lively: Lively) -> None:
     assert not lively.seen.too_late
 
 

@@ -109,7 +109,7 @@ def test_servers_on_one_host_are_distinguished() -> None:
     assert sum(summary["messages"].values()) <= count(seen, "send", summary["time_ns"])
 
 
-def test_live_that_starts_beside_a_running_cluster() -> None:
+def test_live_starts_beside_a_running_cluster() -> None:
     """Servers are named by host until packets reveal their ids.
 
     A stream whose start was not captured is held back for a second, since its first packets may be reordered.
