@@ -168,7 +168,7 @@ def test_duplicated_and_reordered_packets_change_nothing(log: Path) -> None:
         shuffled.append(packet)
         segment = decode_segment(packet)
         if isinstance(segment, Segment) and segment.data and choice.random() < 0.3:
-            # The one before is captured late, and this one once more.
+            # Swap this packet with the previous one, and duplicate it.
             shuffled[-2:] = [*reversed(shuffled[-2:]), packet]
     renumbered = [packet._replace(frame=frame) for frame, packet in enumerate(shuffled, 1)]
     opened = Opened(renumbered, log)
