@@ -284,7 +284,7 @@ def test_decrypted_messages_equal_the_plaintext(tmp_path: Path) -> None:
     found = messages(dissected(path, *keys, "-o", "craft.heuristic:FALSE", "-o", "craft.tls_ports:9001"))
     expected = [record for record in ours(clear) if record["stream"] > 0]
     for record in (*found, *expected):
-        del record["frame"]  # TLS has a handshake before
+        del record["frame"]  # the TLS handshake shifts the frame numbers
     assert found == expected
 
 
@@ -326,7 +326,7 @@ def test_http_on_a_port_of_servers_is_left_to_wireshark(tmp_path: Path) -> None:
     assert [line.strip() for line in summary] == ["POST /api HTTP/1.1", "HTTP/1.1 200 OK"]
 
 
-# --- What is missing or wrong ---
+# --- Missing and invalid data ---
 
 
 def test_a_midstream_capture_is_dissected_from_the_next_message(tmp_path: Path) -> None:

@@ -51,7 +51,7 @@ def _prepared(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture(autouse=True)
-def nothing_stays_behind() -> Iterator[None]:
+def no_leaks() -> Iterator[None]:
     """Check that a test leaks no process or file descriptor."""
     before = children(), open_files()
     yield
