@@ -30,6 +30,10 @@ _CERTAIN_NS = 10_000_000_000
 
 def add(commands: Commands) -> None:
     command = add_command(commands, "events", "one line for each cluster event", run)
+    command.description = (
+        "Print one line for each cluster event. An event is printed once it is certain, with the time at which it "
+        "began, so lines can be out of order. A duration ends at the moment of detection."
+    )
     add_table_formats(command, "events")
     filters = command.add_argument_group("filters")
     add_period(filters)

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
         Snapshot,
         TermChange,
         Transfer,
+        Unreached,
         Written,
     )
     from raft_dissect.report.cells import Cell
@@ -104,6 +105,12 @@ def commit_latency(part: str) -> Cell:
 
 def snapshot_end(fact: Snapshot, writer: Writer, _: object) -> str:
     return "/".join(writer.unknown if part is None else str(part) for part in (fact.last_index, fact.last_term))
+
+
+def target_address(fact: Unreached, page: Page, _: object) -> str:
+    """Return the address of a failed delivery; only its `:port` if the receiver is shown by the same host."""
+    host = page.server(fact.receiver)
+    return fact.address.removeprefix(host) if fact.address.startswith(f"{host}:") else fact.address
 
 
 def retransmissions(fact: PathFact, page: Page, _: object) -> str:

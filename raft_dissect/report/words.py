@@ -144,13 +144,13 @@ def roles(by_role: Mapping[str | int, Sequence[str]]) -> str:
     )
 
 
-def other_connections(kinds: Mapping[str, int], tls_ports: Sequence[int] = ()) -> str:
+def other_connections(kinds: Mapping[str, int], tls_ports: Sequence[int] = (), label: str = "other connections") -> str:
     """Return a clause that gives the number of non-Raft connections, with advice if some of them carry TLS.
 
     `tls_ports` are the destination ports of TLS connections, most frequent first.
     """
     others = [f"{count:,} with {STREAM_KINDS[kind]}" for kind, count in sorted(kinds.items()) if kind != "raft"]
-    text = f"; other connections: {', '.join(others)}" if others else ""
+    text = f"; {label}: {', '.join(others)}" if others else ""
     if tls_ports and kinds.get("tls"):
         text += f"; {about_tls(tls_ports)}"
     return text
@@ -166,6 +166,6 @@ def about_tls(ports: Sequence[int]) -> str:
     named = ", ".join(map(str, ports[:_MAX_PORTS])) + (" and others" if len(ports) > _MAX_PORTS else "")
     where = f"port {named} carries" if len(ports) == 1 else f"ports {named} carry" if ports else "the traffic is"
     return (
-        f"{where} TLS: decrypt it with --tls-keys FILE, or run `raft-dissect live --process auto` on a server "
+        f"{where} TLS: to read it, run `sudo raft-dissect live --process auto` on a server, or pass --tls-keys FILE "
         "(see `raft-dissect explain tls`)"
     )

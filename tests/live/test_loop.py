@@ -116,7 +116,7 @@ def test_the_tls_port_is_reported_while_its_connections_are_open(capsys: pytest.
     Loop(Dissection(midway), [recorder, TextLines(Clock(), Style(), None)]).run()
     assert [list(snapshot.tls_ports) for snapshot in recorder.snapshots[20:]] == [[9443]] * len(recorder.snapshots[20:])
     reported, summary = (" ".join(part.split()) for part in capsys.readouterr().out.split("\n\n"))
-    assert reported.count("no readable Raft yet; port 9443 carries TLS: decrypt it with --tls-keys FILE") == 1
+    assert reported.count("no readable Raft yet; port 9443 carries TLS: to read it, run") == 1
     assert "with 0 messages in 8.16 s. No Raft was found; port 9443 carries TLS" in summary
     assert "violation" not in summary
     assert not any(snapshot.tls_ports for snapshot in record("s4-64k-canon-0.18.1.pcap").snapshots)

@@ -104,4 +104,4 @@ def test_leaders_are_listed_although_the_traffic_is_too_busy_for_heartbeats() ->
     (capture,) = (TEST_DATA / "drills").glob("1629-*/at2.wire.pcap.gz")
     table = run("report", str(capture)).out.partition("Encrypted traffic: leaders (estimated)\n")[2].splitlines()
     assert [row.split()[0] for row in table[:3]] == ["leader", "10.77.0.3", "10.77.0.1"]
-    assert "too little periodic traffic to measure the heartbeat interval" in table[3]
+    assert "heartbeat interval: unknown" in table[3]

@@ -14,7 +14,7 @@ from raft_dissect.diagnosis.findings import SEVERITIES, Effect, Finding
 from raft_dissect.report import CaptureFacts, Report
 from raft_dissect.report.names import ServerNames
 from raft_dissect.report.text.as_text import report_text
-from raft_dissect.report.text.terminal import Style, can_write_blocks, cut, table, wrapped
+from raft_dissect.report.text.terminal import Style, can_write_blocks, cut, shortened, table, wrapped
 from raft_dissect.report.times import Clock
 from raft_dissect.util.percentiles import Spread
 from raft_dissect.values import Place
@@ -72,7 +72,7 @@ def test_findings_come_first_with_advice_and_frames() -> None:
     printed = " ".join(line.strip() for line in section(lines, "Findings"))
     assert lines[1:3] == ["", "Findings"]  # after the status line
     assert printed.startswith("problem  Server 2 was silent for 3.2 s, after which 1 and 3 elected")
-    assert "at that time. at 00:00:01.000, frames 11, 12, 13, 14, 15, 16 and 2 more note     Short. Look at" in printed
+    assert "at that time. at 00:00:01.000, frames 11, 12, 13, 14, 15, 16 and 2 more; ongoing note     Short." in printed
     assert lines.index("a.pcap: 100 packets, 4.88 KiB") > len(section(lines, "Findings"))
 
 
@@ -106,8 +106,20 @@ def test_a_terminal_gets_one_screen_and_a_hint_to_full() -> None:
     report = Report(CAPTURE, (NOTHING,), tuple(FINDING._replace(text=f"Finding {number}.") for number in range(9)))
     lines = list(report_text(report, Clock(), Style(), 80, full=False))
     assert len(lines) <= 24
-    assert any("more; --full lists them" in line for line in lines)
+    assert any("9 findings in total; --full shows each in detail" in line for line in lines)
     assert lines[-1].startswith("--full shows")
+
+
+def test_a_finding_that_does_not_fit_on_the_terminal_gets_one_line() -> None:
+    """Leader 10.77.0.2 was suspended, and then its successor."""
+    lines = run_on_terminal("report", str(SITUATIONS / "tls-leader-stalls.pcap")).out.splitlines()
+    assert len(lines) <= 24
+    assert any("leader 10.77.0.3 hung" in line for line in lines)
+
+
+def test_only_an_ongoing_finding_is_marked_as_such() -> None:
+    for ended, is_marked in ((None, True), (at(5), False)):
+        assert ("ongoing" in " ".join(text(findings=(FINDING._replace(ended=ended),))[2:])) == is_marked
 
 
 def test_a_terminal_shows_the_symptoms_of_a_finding_if_they_fit() -> None:
@@ -126,7 +138,7 @@ def test_symptoms_do_not_push_a_finding_off_the_terminal() -> None:
 @pytest.mark.parametrize(("frames", "ending"), [((0,), ""), ((0, 7), ", frame 7"), ((5, 0, 7), ", frames 5, 7")])
 def test_evidence_between_packets_has_a_time_and_no_frame(frames: tuple[int, ...], ending: str) -> None:
     finding = FINDING._replace(evidence=tuple(Place(0, frame) for frame in frames))
-    assert f"at 00:00:00.000{ending}" in [line.strip() for line in text(findings=(finding,))]
+    assert f"at 00:00:00.000{ending}; ongoing" in [line.strip() for line in text(findings=(finding,))]
 
 
 def test_servers_are_named_by_user_name_id_or_host() -> None:
@@ -306,10 +318,22 @@ def test_long_names_in_a_pair_keep_their_ends() -> None:
     for title in ("Replication", "Heartbeats"):
         row = section(text(NOTHING._replace(replication=(fact,)), width=70), title)[1]
         one, other = words(row)[0], words(row)[2]
-        assert one.startswith("~")
+        assert one.startswith("*")
         assert names[0].endswith(one[1:])
         assert names[1].endswith(other[1:])
         assert min(len(one), len(other)) > 5
+
+
+def test_an_address_is_shortened_at_a_dot() -> None:
+    assert shortened("10.77.0.2", 6) == "*.0.2"
+
+
+def test_a_number_stays_with_its_unit_or_label() -> None:
+    assert wrapped("The leader hung for 3.22 s in the frame 627.", 24, "", "") == [
+        "The leader hung for",
+        "3.22 s in the frame 627.",
+    ]
+    assert wrapped("The leader hung at frame 627.", 24, "", "") == ["The leader hung at", "frame 627."]
 
 
 def test_a_command_is_not_split_across_lines() -> None:
@@ -400,14 +424,14 @@ def test_numbers_are_dropped_rather_than_truncated() -> None:
     right = frozenset({1, 3, 4, 5})
     assert table(head, [row], Style(), right, width=80)[1].split() == " ".join(row).split()
     whole, without_third, without_second = (table(head, [row], Style(), right, width=width) for width in (48, 42, 34))
-    assert whole[1] == "  ~r-a > ~r-b 1.25 ms of > 2.5 MiB 3.75 ms 12345"
+    assert whole[1] == "  *r-a > *r-b 1.25 ms of > 2.5 MiB 3.75 ms 12345"
     assert without_third == [
         "  who           first bec>  second frame >",
-        "  ~r-a > ~r-b 1.25 ms of > 2.5 MiB 12345",
+        "  *r-a > *r-b 1.25 ms of > 2.5 MiB 12345",
     ]
     assert without_second == [
         "  who           first bec> frame >",
-        "  ~r-a > ~r-b 1.25 ms of > 12345",
+        "  *r-a > *r-b 1.25 ms of > 12345",
     ]
 
 

@@ -75,7 +75,8 @@ class EventText:
         most = found.kinds.most_common(_MAX_KINDS)
         others = found.kinds.total() - sum(times for _, times in most)
         kinds = [f"{times:,} `{kind}`" for kind, times in most] + [f"{others:,} others"] * bool(others)
-        frames = f"frames {self._page.frame(found.first)} to {self._page.frame(found.last)}"
+        first, last = self._page.frame(found.first), self._page.frame(found.last)
+        frames = f"frame {first}" if first == last else f"frames {first} to {last}"
         return f"{found.kinds.total():,} more events in {when}: {', '.join(kinds)} ({frames})"
 
     def sentence(self, event: ClusterEvent) -> str:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.kinds import explain_command
+from raft_dissect.diagnosis.kinds import explain_command, lasts
 from raft_dissect.report.names import names_in
 from raft_dissect.report.sections import ESTIMATED, SEALED, SECTIONS
 from raft_dissect.report.text.page import Page
 from raft_dissect.report.text.section_text import section_lines
 from raft_dissect.report.text.status import status
-from raft_dissect.report.text.terminal import SEVERITY_COLOURS, Style, wrapped
+from raft_dissect.report.text.terminal import DEFAULT_WIDTH, SEVERITY_COLOURS, Style, wrapped
 from raft_dissect.report.words import SKIPPED, about_tls, about_wrappers, other_connections
 from raft_dissect.results.condition import conditions
 from raft_dissect.results.model import MAX_DIAGNOSTICS
@@ -33,6 +33,8 @@ _FIRST_SCREEN = 13
 """The number of lines available for findings, chosen so that the short report fits a 24-line terminal."""
 _MAX_EVIDENCE = 6
 """Maximum number of frames listed per finding."""
+_INDENT = " " * len("  problem  ")
+_CONTINUED = " ..."
 
 
 def report_text(
@@ -59,7 +61,7 @@ def report_text(
     if report.all_clusters or findings:
         yield from _findings(findings, page, len(report.all_clusters), None if full else _FIRST_SCREEN)
         yield ""
-    first, *others = _capture(report.capture, clock)
+    first, *others = _capture(report.capture, clock, is_brief=not full and bool(report.all_clusters))
     yield from wrapped(first, width, "")
     for sentence in (*others, *(page.shortened(note.text, note.servers) for note in notes)):
         yield from wrapped(sentence, width)
@@ -103,7 +105,7 @@ def _section(title: str, lines: Sequence[str], page: Page) -> Iterator[str]:
 
 
 def _findings(findings: Sequence[Finding], page: Page, clusters: int, room: int | None) -> Iterator[str]:
-    """Yield the findings, or as many as fit into `room` lines. Their effects are included only if everything fits."""
+    """Yield the findings in at most `room` lines. Effects are dropped first; then findings are cut to one line."""
     if not findings:
         yield "No problems found in the capture."
         return
@@ -119,28 +121,39 @@ def _findings(findings: Sequence[Finding], page: Page, clusters: int, room: int 
         yield from lines
         shown += 1
         room = None if room is None else room - len(lines)
-    if len(findings) > shown:
-        where = "--json and --csv list all" if room is None else "--full lists them"
-        yield f"  and {len(findings) - shown:,} more; {where}"
+    if len(findings) > shown and room is None:
+        yield f"  and {len(findings) - shown:,} more; --json and --csv list all"
+    elif len(findings) > shown and room is not None:
+        yield from (_headline(finding, page, clusters) for finding in listed[shown:][: max(room, 0)])
+        yield f"  {len(findings):,} findings in total; --full shows each in detail"
     if command := explain_command(findings):
         yield from wrapped(f"Troubleshooting: {command}", page.width)
 
 
-def _finding(finding: Finding, page: Page, clusters: int, *, with_effects: bool) -> Iterator[str]:
-    label = f"  {finding.severity:<7}  "
+def _statement(finding: Finding, page: Page, clusters: int, width: int | None) -> list[str]:
+    """Return the severity and the text of a finding, wrapped at `width`."""
     before = f"Cluster {finding.cluster + 1}: " if clusters > 1 else ""
     sentence = before + page.shortened(finding.text, finding.servers)
-    first, *others = wrapped(sentence, page.width, label, " " * len(label))
+    first, *others = wrapped(sentence, width, f"  {finding.severity:<7}  ", _INDENT)
     painted = page.style.paint(finding.severity, SEVERITY_COLOURS[finding.severity])
-    yield f"  {painted}{first[2 + len(finding.severity) :]}"
-    yield from others
-    notes = [page.shortened(finding.advice, finding.servers), _evidence(finding.evidence, page)]
+    return [f"  {painted}{first[2 + len(finding.severity) :]}", *others]
+
+
+def _headline(finding: Finding, page: Page, clusters: int) -> str:
+    first, *others = _statement(finding, page, clusters, (page.width or DEFAULT_WIDTH) - len(_CONTINUED))
+    return first + _CONTINUED * bool(others)
+
+
+def _finding(finding: Finding, page: Page, clusters: int, *, with_effects: bool) -> Iterator[str]:
+    yield from _statement(finding, page, clusters, page.width)
+    when = filter(None, (_evidence(finding.evidence, page), "ongoing" * lasts(finding)))
+    notes = [page.shortened(finding.advice, finding.servers), "; ".join(when)]
     if with_effects:
         notes += [
             f"Related: {page.shortened(effect.text, effect.servers)}" for effect in finding.effects[:_MAX_EFFECTS]
         ]
     for text in filter(None, notes):
-        yield from page.note(text, " " * len(label))
+        yield from page.note(text, _INDENT)
 
 
 def _evidence(places: Sequence[Place], page: Page) -> str:
@@ -154,7 +167,7 @@ def _evidence(places: Sequence[Place], page: Page) -> str:
     return f"at {page.time(places[0])}, {'frame' if len(frames) == 1 else 'frames'} {shown}{more}"
 
 
-def _capture(facts: CaptureFacts, clock: Clock) -> Iterator[str]:
+def _capture(facts: CaptureFacts, clock: Clock, *, is_brief: bool) -> Iterator[str]:
     files = facts.files
     name = f"{len(files)} files" if len(files) > 1 else files[0] if files else "the capture"
     yield f"{name}: {counted(facts.packets, 'packet')}, {size(facts.bytes)}"
@@ -168,17 +181,19 @@ def _capture(facts: CaptureFacts, clock: Clock) -> Iterator[str]:
     also = other_connections(facts.other_streams)
     if facts.raft_streams:
         yield f"{counted(facts.raft_streams, 'Raft connection')}, {counted(facts.messages, 'message')}{also}"
+    elif facts.tls_ports:
+        yield f"No Raft traffic found in plaintext{other_connections(facts.other_streams, label='connections')}"
     else:
-        yield f"No Raft traffic found{' in plaintext' if facts.tls_ports else ''}{also}"
+        yield f"No Raft traffic found{also}"
     if facts.tls_ports and facts.other_streams.get("tls"):
         yield about_tls(facts.tls_ports)
     if facts.other_streams.get("dqlite_client"):
         yield "`raft-dissect sql` shows the clients' statements and their latency"
-    yield from _missing(facts, clock)
+    yield from _missing(facts, clock, is_brief=is_brief)
 
 
-def _missing(facts: CaptureFacts, clock: Clock) -> Iterator[str]:
-    """Yield the reasons why the report may be incomplete."""
+def _missing(facts: CaptureFacts, clock: Clock, *, is_brief: bool) -> Iterator[str]:
+    """Yield the reasons why the report may be incomplete. With `is_brief`, omit packets that cannot contain Raft."""
     if facts.unread_beside_raft:
         count = counted(facts.unread_beside_raft, "TLS connection")
         yield f"{count} to the same ports could not be decrypted, so the report is incomplete"
@@ -186,7 +201,7 @@ def _missing(facts: CaptureFacts, clock: Clock) -> Iterator[str]:
         yield f"{counted(facts.partial, 'message')} only partly captured"
     if facts.cut_packets:
         yield f"{counted(facts.cut_packets, 'packet')} truncated by the snaplen; use tcpdump -s 0"
-    if facts.skipped:
+    if facts.skipped and (not is_brief or facts.wrappers or any("fragment" in reason for reason in facts.skipped)):
         reasons = ", ".join(f"{count:,} {SKIPPED.get(reason, reason)}" for reason, count in facts.skipped.items())
         yield f"skipped non-TCP packets: {reasons}{about_wrappers(facts.wrappers)}"
     for diagnostic in facts.diagnostics[:_MAX_DIAGNOSTICS]:

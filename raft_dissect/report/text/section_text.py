@@ -229,7 +229,7 @@ def _hidden_paths(lines: list[str], facts: ClusterFacts, _: Page) -> list[str]:
 def _heartbeats(lines: list[str], facts: SealedFacts, page: Page) -> list[str]:
     if facts.heartbeat_seconds is None:
         if len(lines) > 1:
-            return [*lines, *page.note("too little periodic traffic to measure the heartbeat interval", "  ")]
+            return [*lines, *page.note("heartbeat interval: unknown (too little idle traffic)", "  ")]
         return ["", *page.note("too little periodic traffic to identify the heartbeats or the leader", "  ")]
     interval = f"heartbeat interval: ~{duration(facts.heartbeat_seconds)} (~{counted(facts.heartbeats, 'sample')})"
     return [*lines, *page.note(interval, "  ")]

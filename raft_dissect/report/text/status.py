@@ -26,7 +26,7 @@ def status(facts: ClusterFacts, condition: Condition, writer: Writer) -> str:
     quorum = members_up(members, leads=condition.leader is not None) + (ESTIMATED if condition.estimated else "")
     sentences = [_leadership(facts, condition, writer), quorum]
     if condition.state == "degraded" and not (members.missing or members.behind):
-        sentences.append("Degraded by an ongoing fault")
+        sentences.append("An ongoing fault degrades the cluster")
     return ". ".join(sentences) + "."
 
 

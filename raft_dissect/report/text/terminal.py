@@ -16,11 +16,12 @@ SEVERITY_COLOURS = {"problem": "red", "warning": "yellow", "note": "cyan", "good
 """The colour of each severity. Severities that are not listed are not coloured."""
 _BLOCKS = "▁▂▃▄▅▆▇█"
 _ASCII_BARS = "_.-:=+*#"
-_DEFAULT_WIDTH = 80
+DEFAULT_WIDTH = 80
 """Line width if the output is not a terminal."""
 _NARROWEST = 4
 """Minimum width of a truncated column."""
-_CODE_SPAN = re.compile(r"`[^`]+`")
+_UNBREAKABLE = re.compile(r"`[^`]+`|\d (?:[mu]?s|[KMG]iB|B)\b|\d %|\bframes? \d")
+"""Code in backquotes, a number with its unit, and a frame number with its label."""
 _NO_BREAK = "\N{NO-BREAK SPACE}"
 _POINTER = " > "
 _MIN_PAIR = 11
@@ -78,7 +79,7 @@ def cut(text: str, width: int | None) -> str:
 def wrapped(text: str, width: int | None, indent: str = "  ", hanging: str | None = None) -> list[str]:
     """Escape and wrap a text, at 80 columns if `width` is None. `hanging` indents the continuation lines."""
     text = visible(text)
-    width = _DEFAULT_WIDTH if width is None else max(width, 20)
+    width = DEFAULT_WIDTH if width is None else max(width, 20)
     if _columns(indent + text) <= width:
         return [indent + text]
     width = max(width - _columns(text) + len(text), width // 2)  # textwrap counts characters, not columns
@@ -92,13 +93,13 @@ def wrapped(text: str, width: int | None, indent: str = "  ", hanging: str | Non
 
 
 def wrap_around_code(wrapper: textwrap.TextWrapper, text: str) -> list[str]:
-    """Wrap a text. Code in backquotes that fits on one line is never split, so that it can be copied."""
+    """Wrap a text. Numbers stay with their units, and code that fits on one line is kept whole for copying."""
     room = wrapper.width - len(wrapper.subsequent_indent)
 
     def unbroken(code: re.Match[str]) -> str:
         return code[0].replace(" ", _NO_BREAK) if len(code[0]) < room else code[0]
 
-    return [line.replace(_NO_BREAK, " ") for line in wrapper.wrap(_CODE_SPAN.sub(unbroken, text))]
+    return [line.replace(_NO_BREAK, " ") for line in wrapper.wrap(_UNBREAKABLE.sub(unbroken, text))]
 
 
 def _cut_cell(text: str, width: int) -> str:
@@ -112,8 +113,13 @@ def _cut_cell(text: str, width: int) -> str:
 
 
 def shortened(name: str, longest: int) -> str:
-    """Truncate a name from the left, because host names usually differ at the end."""
-    return name if len(name) <= longest else "~" + name[len(name) - longest + 1 :]
+    """Replace the start of a long name with `*`, because host names usually differ at the end.
+
+    An IPv4 address is cut at a dot, so that no partial number remains.
+    """
+    if len(name) <= longest:
+        return name
+    return "*" + re.sub(r"^\d+(?=\.[\d.]+$)", "", name[len(name) - longest + 1 :])
 
 
 def table(
@@ -136,7 +142,7 @@ def table(
     widths = _widths(head, body)
     columns = list(range(len(widths)))
     gap = "  "
-    if sum(widths) + 2 * len(widths) > (_DEFAULT_WIDTH if width is None else width):
+    if sum(widths) + 2 * len(widths) > (DEFAULT_WIDTH if width is None else width):
         gap = " "
     if gap == " " and width is not None:
         pairs = has_pairs and any(_POINTER in row[flexible] for row in body)
@@ -183,7 +189,7 @@ def _fitted(widths: list[int], right: frozenset[int], flexible: int, least: int,
 def room(head: Sequence[str], rows: Sequence[Sequence[str]], width: int | None) -> tuple[int, int]:
     """Return the width left for one more column, with two-space gaps and with one-space gaps."""
     widths = _widths(head, rows)
-    left = (_DEFAULT_WIDTH if width is None else width) - sum(widths)
+    left = (DEFAULT_WIDTH if width is None else width) - sum(widths)
     return left - 2 * len(widths) - 2, left - len(widths) - 2
 
 
