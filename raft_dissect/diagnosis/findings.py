@@ -39,10 +39,11 @@ class Finding(NamedTuple):
     kind: str
     """One of `KINDS` in `kinds.py`."""
     text: str
-    """A one-sentence summary that names servers, times and numbers."""
+    """The fault, its evidence and its impact. `health` prints the part before the first colon."""
     advice: str
-    """The recommended next step."""
+    """The recommended action. `health` prints its first sentence."""
     servers: tuple[ServerName, ...]
+    """The affected servers, the faulty one first. If that is a stand-by or spare, `health` is usually not degraded."""
     evidence: tuple[Place, ...]
     """The packets that support the finding, oldest first; empty if the evidence is a lack of packets."""
     cluster: int = 0

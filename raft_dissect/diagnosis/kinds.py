@@ -107,7 +107,7 @@ KINDS: dict[str, Kind] = {
             *_OF_MISSING,
         ),
         tracks_end=True,
-        topics=("quorum", "logs"),
+        topics=("quorum", "elections", "logs"),
     ),
     "restart_loop": Kind(
         "a server is in a restart loop",
@@ -264,7 +264,7 @@ KINDS: dict[str, Kind] = {
         missing.missing_servers,
         _OF_MISSING,
         tracks_end=True,
-        topics=("logs", "statements"),
+        topics=("starvation", "statements", "logs"),
     ),
     "lost_entries": Kind(
         "a follower came back without entries that it had acknowledged",

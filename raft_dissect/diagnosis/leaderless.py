@@ -84,7 +84,7 @@ _LEADER_ABSENCES: dict[AbsenceKind, tuple[str, str]] = {
 }
 _ENCRYPTED_STALL = (
     "Check what blocked {leader}: a long SQL statement, its disk, its memory, or a paused container. To look for long "
-    "statements, run `raft-dissect live --process auto --clients` on the leader."
+    "statements, run `sudo raft-dissect live --process auto --clients` on the leader."
 )
 
 
@@ -168,9 +168,9 @@ def _next_leader(before: Leadership | None, after: Leadership) -> str:
     """Return a sentence on the next leader, which is an estimate if the traffic is encrypted."""
     name = capital(server(after.leader))
     if after.term:
-        return f"{name} then led term {after.term}."
-    again = " again" if before is not None and before.leader == after.leader else ""
-    return f"{name} then seemed to lead{again}."
+        return f"{name} then became leader in term {after.term}."
+    is_same = before is not None and before.leader == after.leader
+    return f"{name} probably {'resumed as leader' if is_same else 'took over'}."
 
 
 def explain(facts: ClusterFacts, interval: Leaderless) -> Cause:
@@ -301,13 +301,14 @@ def _symptoms(facts: ClusterFacts, interval: Leaderless, leader: Leadership | No
     """Describe how a leaderless period with no known cause began, and the elections held during it."""
     rounds = [election for election in between(facts.elections, interval.first, interval.last) if not election.pre_vote]
     split = sum(election.outcome == "split" for election in rounds)
-    votes = f" ({len(rounds)} election rounds{f', {split} split' if split else ''})" if len(rounds) > 1 else ""
+    with_split = f", {split} with a split vote" if split else ""
+    votes = f". {len(rounds)} election rounds followed{with_split}" if len(rounds) > 1 else ""
     if interval.cause == "start":
         text = "none was elected after the first message"
     elif leader is None:
         text = "the previous leader is unknown"
     else:
-        of_term = f"leader of term {leader.term}" if leader.term else "which seemed to lead"
+        of_term = f"leader of term {leader.term}" if leader.term else "the probable leader"
         text = f"{server(leader.leader)}, {of_term}, {_LEADER_ENDS[interval.cause]}"
     return Cause(text + votes, ADVICE[interval.cause])
 

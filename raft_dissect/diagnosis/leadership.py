@@ -104,9 +104,10 @@ def election_storms(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             "problem",
             "election_storm",
-            f"Election storm: {len(storm)} rounds in {duration(seconds_between(storm[0].place, storm[-1].place))} "
-            f"elected no leader (terms {min(terms)} to {max(terms)}{f', {split} with split votes' if split else ''}). "
-            f"{capital(server(names[0]))} started the most rounds.",
+            f"Election storm: {len(storm)} elections failed in "
+            f"{duration(seconds_between(storm[0].place, storm[-1].place))} "
+            f"(terms {min(terms)} to {max(terms)}{f', {split} with split votes' if split else ''}). "
+            f"{capital(server(names[0]))} started {'all of them' if len(names) == 1 else 'the most'}.",
             f"Check the network connections of {servers(names[:3])}.{pre_vote_hint(facts)}",
             names,
             tuple(election.place for election in storm[:10]),
@@ -127,8 +128,8 @@ def refused_candidates(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             "warning",
             "vain_candidate",
-            f"{capital(server(candidate))} requested votes {len(refused)} times while another server led, and received "
-            f"none. Most frequent reason: {REASONS[reason]}.",
+            f"{capital(server(candidate))} requested votes {len(refused)} times while another server was leader, "
+            f"and received none. Most frequent reason for refusal: {REASONS[reason]}.",
             f"Check that the leader's heartbeats reach {server(candidate)}, and that it is still a cluster member.",
             (candidate,),
             tuple(election.place for election in refused[:10]),

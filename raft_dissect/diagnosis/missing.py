@@ -152,18 +152,19 @@ def _gone(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
         evidence += f", and {router} reports it unreachable (ICMP)"
     if absence.ended is not None:
         return evidence, "Check its host, its link and the routes to it. A paused VM has the same symptoms."
-    return evidence, "Check its host, its link and the routes to it, or remove it from the cluster."
+    return evidence, "Check its host, its link and the routes to it. Remove the member only if it is permanently lost."
 
 
 def _hung(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
     name = server(absence.server)
-    rejection = _conflict(facts, absence)
+    rejection = rejection_before(facts, absence)
     if rejection is not None and absence.ended is None:
         return (
-            "its host still sends TCP ACKs, but its process does not respond. It stopped on receiving entries beyond "
-            f"its last log index ({rejection.last_log_index})",
+            "its host still sends TCP ACKs, but its process stopped responding just after it rejected entries "
+            f"that did not match its log (last index {rejection.last_log_index})",
             f"Check the log of {name}: Raft shuts down when its log contradicts the leader's. If its data is from "
-            "another cluster or predates a recovery, remove the member and join it again.",
+            "another cluster or predates a recovery, remove the member and join it again "
+            "(`raft-dissect explain membership`).",
         )
     evidence = (
         "its process did not respond, although its host kept sending TCP ACKs"
@@ -173,7 +174,7 @@ def _hung(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
     return evidence, f"Check whether the process of {name} is paused, swapping, or blocked on its disk."
 
 
-def _conflict(facts: ClusterFacts, absence: Absence) -> Rejection | None:
+def rejection_before(facts: ClusterFacts, absence: Absence) -> Rejection | None:
     """Return the server's last rejection of entries, if the server fell silent right afterwards."""
     rejections = [
         rejection

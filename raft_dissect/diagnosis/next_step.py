@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.quorum import FEW
 from raft_dissect.diagnosis.kinds import KINDS, lasts
+from raft_dissect.diagnosis.missing import rejection_before
 from raft_dissect.diagnosis.words import bring_back, server, servers
 
 if TYPE_CHECKING:
@@ -65,7 +66,7 @@ def next_step(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) 
         return next(map(_action, lasting), None)
     if any(finding.kind == "peers_down" for finding in lasting):
         return None if facts.link_faults == () else first_sentence(lasting[0].advice)
-    steps = [_about(absence, lasting) for absence in members.missing]
+    steps = [_about(facts, absence, lasting) for absence in members.missing]
     behind = (
         *members.behind,
         *(finding.servers[0] for finding in lasting if finding.kind in (*_CATCH_UP_FAULTS, "lagging_follower")),
@@ -79,7 +80,7 @@ def next_step(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) 
             # Only the finding's own text says whether the server that dials an old address is still a member.
             cause = None if finding.kind in ("server_moved", "handshakes_aborted") else _CAUSES.get(finding.kind)
             steps.append(f"{server(finding.servers[0])} {cause}" if cause else _with_reason(finding))
-            covered.add(finding.servers[0])
+            covered.update(finding.servers[:1])
     return "; ".join(steps) or None
 
 
@@ -142,10 +143,12 @@ def _about_behind(facts: ClusterFacts, name: ServerName, findings: Sequence[Find
     return f"{server(name)} is not up to date: {advice}"
 
 
-def _about(absence: Absence, findings: Sequence[Finding]) -> str:
+def _about(facts: ClusterFacts, absence: Absence, findings: Sequence[Finding]) -> str:
+    is_conflict = absence.kind == "hung" and rejection_before(facts, absence) is not None
+    default = "is hung after it rejected entries: check its log" if is_conflict else _ABSENCES[absence.kind]
     causes = (
         _CAUSES[finding.kind]
         for finding in findings
-        if finding.kind in _CAUSES and absence.server == finding.servers[0]
+        if finding.kind in _CAUSES and absence.server in finding.servers[:1]
     )
-    return f"{server(absence.server)} {next(causes, _ABSENCES[absence.kind])}"
+    return f"{server(absence.server)} {next(causes, default)}"

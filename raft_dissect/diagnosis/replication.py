@@ -81,7 +81,8 @@ def lost_entries(facts: ClusterFacts) -> Iterator[Finding]:
                 "lost_entries",
                 f"{capital(server(catch_up.follower))} came back without {counted(catch_up.lost, 'entry')} that it had "
                 f"acknowledged, {again}. If it votes before it has caught up, committed entries can be lost.",
-                f"Check whether {server(catch_up.follower)} was restored from an old backup, or its disk loses writes. "
+                f"Check whether {server(catch_up.follower)} was restored from an old backup, or whether its disk "
+                "loses writes. "
                 "Instead of restoring a member, remove it and join it again.",
                 (catch_up.follower, catch_up.leader),
                 (catch_up.place,),

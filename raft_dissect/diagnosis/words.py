@@ -15,10 +15,10 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 REASONS: dict[RefusalReason, str] = {
-    "log_behind": "its log is behind",
-    "has_leader": "the voter has a leader",
+    "log_behind": "the candidate's log is behind",
+    "has_leader": "the voter already has a leader",
     "already_voted": "the voter had already voted",
-    "stale_term": "its term is stale",
+    "stale_term": "the request's term is stale",
     "not_a_voter": "the recipient is not a voter",
     "busy": "the voter is busy",
     "no_such_entry": "the previous entry is missing",

@@ -45,7 +45,7 @@ LINES = {
     "unplugged-same-network": "degraded: server 10.77.0.1 is leader (term 2); 2/3 servers up; one more failure loses "
     "quorum; server 10.77.0.2 is unreachable: check its host and its link",
     "other-history": "degraded: server 1 is leader (term 2); 2/3 servers up; one more failure loses quorum; server 2 "
-    "is hung: check its process and its disk",
+    "is hung after it rejected entries: check its log",
     "firewall-reject": "degraded: server 10.77.0.1 is leader (term 2); 2/3 servers up; one more failure loses quorum; "
     "server 2 is behind a firewall: open its port",
     "member-moved.leader": "degraded: server 1 is leader (term 2); 2/3 servers up; 1 not visible in the "

@@ -1,4 +1,4 @@
-"""Diagnosis: each finding from facts made by hand, and what is said, or not said, of real captures."""
+"""Each finding from hand-written facts, and the findings for real captures."""
 
 from __future__ import annotations
 
@@ -133,8 +133,8 @@ def test_a_leaderless_period_names_its_duration_and_the_leaders_before_and_after
     finding = only(facts)
     assert (finding.severity, finding.kind, finding.servers) == ("warning", "no_leader", (1, 3))
     assert finding.text == (
-        "No leader for 2.5 s: server 1, leader of term 2, lost its connections (3 election rounds, 2 split). "
-        "Server 3 then led term 5."
+        "No leader for 2.5 s: server 1, leader of term 2, lost its connections. 3 election rounds followed, 2 with a split vote. "
+        "Server 3 then became leader in term 5."
     )
     assert finding.evidence == (at(10), at(12.5))
 
@@ -155,7 +155,7 @@ def test_the_usual_pause_between_two_leaders_is_no_finding() -> None:
     assert diagnose(facts) == ()
 
 
-def test_a_leader_that_loses_its_office_and_wins_it_back_is_elected_again() -> None:
+def test_repeated_reelection_of_one_leader_is_reported() -> None:
     finding = only(NOTHING._replace(leaders=tuple(leadership(1, 2 + n, 10 * n, 10 * n + 9) for n in range(5))))
     assert (finding.kind, finding.text) == ("restless_leadership", "Server 1 was re-elected 4 times in 49 s.")
 
@@ -167,8 +167,8 @@ def test_two_leaders_of_one_term_are_a_problem() -> None:
 
 
 @pytest.mark.parametrize(("times", "found"), [(2, []), (3, ["unsteady_voter"])])
-def test_a_server_that_loses_its_vote_three_times_is_unsteady(times: int, found: list[str]) -> None:
-    """Who is upgraded gives its vote away, and may get it back, once or twice."""
+def test_a_voter_that_is_demoted_three_times_is_reported(times: int, found: list[str]) -> None:
+    """An upgrade can demote and promote a server once or twice."""
     with_vote, without = (
         tuple(wire.ConfigurationServer(id_, f"10.0.0.{id_}:9001", role) for id_, role in roles)
         for roles in (((1, 1), (2, 1), (3, 1)), ((1, 1), (2, 1), (3, 2)))
@@ -190,8 +190,8 @@ def test_two_leaders_of_many_terms_are_one_problem() -> None:
 
 
 @pytest.mark.parametrize("followers", [2, 6])
-def test_connections_of_one_host_are_not_taken_for_several_leaders_nor_its_servers_for_missing(followers: int) -> None:
-    """Of servers on one machine whose handshakes were missed it is not known which of them opened a connection."""
+def test_servers_on_one_host_without_handshakes_cause_only_notes(followers: int) -> None:
+    """Without handshakes, the sender of a connection on a shared host is unknown."""
     script = Script(handshakes=False, host="127.0.0.1")
     for turn in range(5):
         script.at(600 * turn)
@@ -209,7 +209,7 @@ def test_lost_elections_ten_seconds_apart_are_no_storm() -> None:
     assert kinds(NOTHING._replace(elections=tuple(vote(1, 2 + n, 10 * n) for n in range(20)))) == []
 
 
-def test_the_end_of_the_capture_is_no_evidence_since_it_is_no_packet() -> None:
+def test_the_end_of_the_capture_is_not_listed_as_evidence() -> None:
     end = Place(round(13e9), 0)
     facts = NOTHING._replace(leaders=(leadership(1, 2, 0, 10),), leaderless=(Leaderless(at(10), end),))
     assert only(facts).evidence == (at(10),)
@@ -220,7 +220,7 @@ def test_a_candidate_rejected_while_another_server_leads_is_reported_with_the_re
     finding = only(NOTHING._replace(leaders=(leadership(1, 2, 0, 1000),), elections=elections))
     assert (finding.kind, finding.servers) == ("vain_candidate", (4,))
     assert "3 times" in finding.text
-    assert "its log is behind" in finding.text
+    assert "the candidate's log is behind" in finding.text
 
 
 def test_frequent_leader_changes_are_reported_and_transfers_explain_them() -> None:
@@ -273,7 +273,7 @@ def test_a_hung_follower_is_named_with_the_duration(ended: Place | None, start: 
 
 
 def test_responses_that_the_capture_may_have_missed_cause_no_finding() -> None:
-    """Neither when the follower's TCP is not in the capture, nor when nobody's answers to the leader are."""
+    """Either the follower's TCP packets or all responses to the leader are missing."""
     unknown = REPLICATION._replace(follower=3, answered=0, ack_seconds=None)
     assert kinds(NOTHING._replace(replication=(REPLICATION, unknown))) == ["one_sided"]
     assert kinds(NOTHING._replace(replication=(unknown,), paths=(ACKNOWLEDGED,))) == ["one_sided"]
@@ -320,7 +320,7 @@ def test_repeated_snapshots_are_reported_with_their_size() -> None:
     assert diagnose(NOTHING._replace(snapshots=(SNAPSHOT,) * 2)) == ()
 
 
-def test_copies_of_a_snapshot_that_are_sent_at_once_need_nothing() -> None:
+def test_simultaneous_duplicates_of_a_snapshot_are_only_a_note() -> None:
     """A server that comes back refuses several requests, and gets a snapshot for each of them."""
     copies = [SNAPSHOT._replace(started=at(1 + n / 1000), finished=at(1 + n / 1000), answered=None) for n in range(4)]
     sent = (copies[0]._replace(answered=at(1.01)), *(copy._replace(outcome="unanswered") for copy in copies[1:]))
@@ -331,7 +331,7 @@ def test_copies_of_a_snapshot_that_are_sent_at_once_need_nothing() -> None:
     )
 
 
-def test_a_follower_that_answers_all_but_snapshots_is_slow_to_store_them() -> None:
+def test_a_follower_that_answers_everything_except_snapshots_is_slow_to_persist_them() -> None:
     sent = tuple(
         SNAPSHOT._replace(started=at(n), finished=at(n + 0.1), answered=None, outcome="unanswered") for n in range(4)
     )
@@ -343,7 +343,7 @@ def test_a_follower_that_answers_all_but_snapshots_is_slow_to_store_them() -> No
 
 
 def test_a_snapshot_too_large_for_some_releases_is_reported_unless_it_was_accepted() -> None:
-    """Dqlite closes the connection for a payload of more than 500 MiB in what follows v1.17.3 and v1.18.6."""
+    """Dqlite closes the connection for a payload of more than 500 MiB in releases after v1.17.3 and v1.18.6."""
     cut = SNAPSHOT._replace(bytes=612 << 20, outcome="cut", finished=None, answered=None)
     finding = only(NOTHING._replace(snapshots=(cut, cut, cut)))
     assert (finding.severity, finding.kind, finding.servers) == ("problem", "snapshot_too_large", (3, 1))
@@ -369,12 +369,12 @@ def test_failed_snapshots_are_reported_and_those_in_progress_are_not() -> None:
     assert diagnose(NOTHING._replace(snapshots=(SNAPSHOT._replace(outcome="in_progress"),))) == ()
 
 
-def test_a_log_that_was_cut_is_a_note() -> None:
+def test_a_log_truncation_is_a_note() -> None:
     finding = only(NOTHING._replace(truncations=(Truncation(3, 1, 5, 12, 2, at(1)),)))
     assert (finding.severity, finding.kind) == ("note", "log_truncated")
 
 
-def test_a_server_that_cannot_be_connected_to_is_named_after_some_attempts() -> None:
+def test_repeatedly_refused_connections_are_reported() -> None:
     events = (PathEvent("refused", 5, at(3), at(8), 4),)
     finding = only(NOTHING._replace(paths=(PATH._replace(refused=5, opened=0, segments=0, events=events),)))
     assert finding.text == "Server 1 could not connect to server 2: 5 attempts refused. No attempt succeeded."
@@ -477,7 +477,7 @@ def test_responses_missing_from_the_capture_are_reported() -> None:
     assert (finding.severity, finding.kind, finding.servers) == ("note", "one_sided", (2, 1))
 
 
-def test_the_worst_comes_first_and_what_is_alike_in_the_order_of_time() -> None:
+def test_findings_are_sorted_by_severity_and_then_by_time() -> None:
     facts = NOTHING._replace(
         truncations=(Truncation(3, 1, 5, 12, 2, at(1)),),
         transfers=(Transfer(1, 2, 3, "ignored", None, at(9)), Transfer(1, 3, 3, "ignored", None, at(5))),
@@ -519,8 +519,8 @@ def test_leaders_whose_messages_are_not_captured_are_reported() -> None:
     )
 
 
-def test_a_cause_is_as_severe_as_what_follows_from_it() -> None:
-    """A parted network is a warning while somebody leads, and a problem when nobody can."""
+def test_a_cause_takes_the_severity_of_its_effects() -> None:
+    """A partition is a warning while there is a leader, and a problem otherwise."""
     links = ((1, 2), (2, 1), (1, 3), (3, 1))
     lost = tuple(LinkFault(*link, "blocked", at(2), at(12), None, 5) for link in links)
     led = NOTHING._replace(leaders=(leadership(1, 2, 0, 20),), link_faults=lost, end=at(20))
@@ -532,7 +532,7 @@ def test_a_cause_is_as_severe_as_what_follows_from_it() -> None:
     assert (found.severity, [effect.kind for effect in found.effects]) == ("problem", ["no_leader"])
 
 
-def test_what_began_just_after_one_cause_does_not_follow_from_the_next() -> None:
+def test_an_effect_is_attributed_to_the_nearer_cause() -> None:
     """The first one began much earlier, and its end is nearer."""
     first = Finding("warning", "partition", "", "", (1, 2), (at(0),), ended=at(10))
     second = first._replace(evidence=(at(12.5),), ended=None)
@@ -540,13 +540,13 @@ def test_what_began_just_after_one_cause_does_not_follow_from_the_next() -> None
     assert [len(cause.effects) for cause in folded([first, second, leaderless])] == [1, 0]
 
 
-def test_findings_of_several_clusters_name_theirs() -> None:
+def test_each_finding_names_its_cluster() -> None:
     silent = NOTHING._replace(truncations=(Truncation(3, 1, 5, 12, 2, at(1)),))
     assert [finding.cluster for finding in diagnose_all([silent, NOTHING, silent])] == [0, 2]
 
 
 @pytest.mark.parametrize("name", ["s1-canon-0.18.1", "s1-5n-cowsql-0.22.1", "s1-canon-0.9.0"])
-def test_healthy_clusters_are_not_accused(name: str) -> None:
+def test_healthy_clusters_have_only_notes(name: str) -> None:
     """Nothing but bootstrap, an election, heartbeats and appends happens in these runs."""
     assert [finding for finding in diagnose(facts_of(f"{name}.pcap")) if finding.severity != "note"] == []
 

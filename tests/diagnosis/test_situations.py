@@ -34,14 +34,14 @@ EXPECTED_TEXT = {
     ),
     "unplugged-other-network-silent": ("server_gone", "10.78.3.3", "acknowledges nothing", "loses quorum"),
     "dead-member-half-open": ("server_gone", "10.77.0.2", "acknowledges nothing", "loses quorum"),
-    "cable-pulled": ("no_leader", "1.66 s", "leader 1 was unreachable for 8.28 s", "Server 3 then led"),
+    "cable-pulled": ("no_leader", "1.66 s", "leader 1 was unreachable for 8.28 s", "Server 3 then became leader"),
     "mtu": ("large_packets_lost", "10.77.0.1 to server 2", "1.41 KiB", "smaller ones arrive"),
     "far-apart": ("slow_votes", "310 ms", "Elections time out"),
-    "hung-leader": ("no_leader", "process of leader 10.77.0.2 hung for 8", "Server 1 then led"),
+    "hung-leader": ("no_leader", "process of leader 10.77.0.2 hung for 8", "Server 1 then became leader"),
     "lxd-leader-killed": ("server_down", "Server 1 has been down", "loses quorum"),
     "crash-loop": ("restart_loop", "Server 2", "5 restarts", "about 1"),
     "snapshot-loop": ("repeated_snapshots", "takes 7.2", "resends it after 80", "16 (938 KiB)", "installed: 1"),
-    "other-history": ("silent_follower", "Server 2", "last log index (24)", "still sends TCP ACKs"),
+    "other-history": ("silent_follower", "Server 2", "last index 24", "still sends TCP ACKs"),
     "two-voters": ("server_down", "Server 1 has been down", "refuses connections"),
     "four-voters": ("no_leader", "servers 1 and 3 are down", "A quorum needs 3 of the 4 servers"),
     "quorum-lost-known-voters": ("no_leader", "servers 1 and 2 are down", "needs 2 of the 3 voters", "4 and 5"),
@@ -52,7 +52,7 @@ EXPECTED_TEXT = {
     ),
     "tls-two-of-three-down": ("no_leader", "2 of the 3", "servers 10.77.0.1 and 10.77.0.3 are down"),
     "tls-unplugged": ("server_gone", "10.77.0.2", "acknowledges nothing", "loses quorum"),
-    "joint-restarts": ("no_leader", "2 of the 3", "servers 1 and 2 were down", "Server 3 then led"),
+    "joint-restarts": ("no_leader", "2 of the 3", "servers 1 and 2 were down", "Server 3 then became leader"),
     "same-id": ("two_hosts", "server 1", "10.77.0.1", "10.77.0.4"),
     "member-moved.leader": ("server_moved", "Server 2", "at 10.77.0.22:9000", "to 10.77.0.2:9000", "nothing responds"),
     "member-moved.moved": ("server_moved", "Server 2", "at 10.77.0.22:9000", "to 10.77.0.2:9000", "nothing responds"),
@@ -80,7 +80,7 @@ def test_the_first_finding_names_the_cause(name: str) -> None:
 def test_an_ongoing_outage_is_listed_before_a_finished_election() -> None:
     down, election = report("lxd-leader-killed").root_causes[:2]
     assert (down.kind, down.ended, election.kind) == ("server_down", None, "no_leader")
-    assert election.text == "No leader for 6.08 s: leader 1 went down. Server 3 then led term 2."
+    assert election.text == "No leader for 6.08 s: leader 1 went down. Server 3 then became leader in term 2."
 
 
 @pytest.mark.parametrize("name", [name for name in EXPECTED_TEXT if name != "lxd-leader-killed"])

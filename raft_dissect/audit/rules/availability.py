@@ -43,7 +43,7 @@ LEADER = Rule(
     "Raft 5.2",
     "Messages from leaders and followers, and an estimate of the election timeout.",
     TIMEOUT_NOTE + " Skipped if packets are missing, or if a leader would not be visible in the capture.",
-    "No leader for 1.5 s: server 2, leader of term 2, lost its connections. Server 3 then led term 4.",
+    "No leader for 1.5 s: server 2, leader of term 2, lost its connections. Server 3 then became leader in term 4.",
     "Writes are unavailable. Writes that were not yet confirmed to the client can be lost.",
     fault="Cluster had no leader",
 )
@@ -56,7 +56,7 @@ STORM = Rule(
     "Vote requests, their responses, and an estimate of the election timeout.",
     TIMEOUT_NOTE,
     "7 rounds of votes by server 2 elected no leader in 4.4 s (terms 7 to 13). Most refusals came from server 3: "
-    "the voter has a leader.",
+    "the voter already has a leader.",
     "Writes are unavailable until a leader is elected.",
     ("EL-10", "MEM-05", "EL-07"),
     fault="Repeated failed elections",
