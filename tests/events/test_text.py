@@ -1,4 +1,4 @@
-"""The sentences of events: what they say, and what they leave out where the capture does not tell it."""
+"""The text of events, including fields that the capture does not show."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def test_an_event_is_described_in_a_sentence(kind: str, fact: object, expected: 
     assert sentence(kind, fact) == expected
 
 
-def test_what_is_not_known_is_left_out_or_a_question_mark() -> None:
+def test_an_unknown_index_is_a_question_mark_and_an_unknown_size_is_omitted() -> None:
     unknown = SNAPSHOT._replace(last_index=None, bytes=None)
     assert sentence("snapshot_begun", unknown) == "server 1 is sending a snapshot up to index ? to server 2"
 

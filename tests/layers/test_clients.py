@@ -78,7 +78,7 @@ def test_segments_on_a_bound_port_are_requests_and_responses() -> None:
         unbind(9000)
     found = [type(packet[TCP].payload) for packet in packets if TCP in packet and len(packet[TCP].payload)]
     # The protocol word has its own segment, so no other request precedes the first one.
-    assert set(found) == {Raw, DqliteRequest, DqliteResponse} or DqliteClient in found
+    assert set(found) == {Raw, DqliteRequest, DqliteResponse}
     assert (found.count(DqliteRequest), found.count(DqliteResponse)) == (91, 91)
     assert all(bytes(packet) == bytes(Ether(bytes(packet))) for packet in packets[:50])
 

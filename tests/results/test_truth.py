@@ -632,7 +632,7 @@ def test_report_has_every_event_in_order_and_at_its_logged_time(run: Run, name: 
         for at, t in zip(times, logged[key], strict=False)
         if at < t - IN_ORDER
     ]
-    assert not early, f"told before the server logged it (what, told, logged): {early}"
+    assert not early, f"emitted before the server logged it (what, emitted, logged): {early}"
     written: dict[Any, list[float]] = {}
     for message in run.messages:
         stream = message.stream
@@ -645,7 +645,7 @@ def test_report_has_every_event_in_order_and_at_its_logged_time(run: Run, name: 
         if any(t - IN_ORDER <= at <= t + SOON for at in written.get((server, key), ()))
         and not any(t - IN_ORDER <= at <= t + SOON + impaired for at in seen.get(key, []))
     ]
-    assert not missing, f"not told within {SOON} s (what, logged, told): {missing}"
+    assert not missing, f"not emitted within {SOON} s (what, logged, emitted): {missing}"
 
 
 def sender(message: Message) -> ServerName:

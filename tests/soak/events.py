@@ -163,7 +163,7 @@ class Story:
         """Choose a running server, often the leader."""
         running = self._cluster.running()
         if not running:
-            raise ServerError("nobody runs")
+            raise ServerError("no server is running")
         leader: int | None = self._cluster.leader() if self._chances.random() < 0.4 else None
         return leader or self._chances.choice(running)
 
@@ -220,7 +220,7 @@ def play(seed: int) -> bool:
             story.do(story.end)
             found = []
             try:
-                live.wait_for("all that is to be told", is_settled)
+                live.wait_for("all expected events", is_settled)
             except TimeoutError as error:
                 found.append(repr(error))
             knock(cluster)
@@ -249,7 +249,7 @@ def keep(seed: int, seen: Watched, story: Story, live: Live, found: Iterable[str
     """Keep the files that are needed to investigate a difference, and print their location."""
     folder = Path(tempfile.mkdtemp(prefix=f"raft-soak-{seed}-"))
     shutil.copy(seen.file, folder)
-    (folder / "told.json").write_text("".join(f"{line.text}\n" for line in live.printed))
+    (folder / "emitted.json").write_text("".join(f"{line.text}\n" for line in live.printed))
     (folder / "steps.json").write_text(json.dumps(story.steps, indent=1))
     (folder / "late.json").write_text(json.dumps(seen.too_late, indent=1))
     (folder / "hosts.json").write_text(json.dumps(seen.hosts))

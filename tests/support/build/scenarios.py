@@ -549,7 +549,7 @@ class _Reader:
         content = speech.content()
         pairs = [(sender, receiver) for sender in senders for receiver in receivers if sender != receiver]
         if not pairs:
-            raise statement.fail("nobody talks to itself")
+            raise statement.fail("a server cannot send to itself")
         encoded = {sender: content.encoded(sender, self._releases[sender].layout) for sender in senders}
 
         def say(time_ns: int) -> None:

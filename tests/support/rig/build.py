@@ -61,7 +61,7 @@ def _folder() -> Path:
     folder.mkdir(mode=0o700, exist_ok=True)
     status = folder.lstat()
     if status.st_uid != os.getuid() or status.st_mode & 0o022:
-        raise BuildError(f"{folder} belongs to somebody else, or others may write into it")
+        raise BuildError(f"{folder} belongs to another user, or is writable by others")
     return folder
 
 

@@ -190,7 +190,7 @@ def _assert_placed(
     times = list(printed)
     first_sent, first_received = _first(sent), _first(received)
     keys = Counter(key for key, _ in times)
-    assert max(keys.values(), default=1) == 1, f"told twice: {keys.most_common(1)}"
+    assert max(keys.values(), default=1) == 1, f"emitted twice: {keys.most_common(1)}"
     assert keys.keys() <= first_sent.keys(), f"invented: {keys.keys() - first_sent.keys()}"
     assert first_received.keys() <= keys.keys(), f"missing: {first_received.keys() - keys.keys()}"
     for key, time_ns in times:
@@ -439,7 +439,7 @@ def _configurations(printed: Sequence[Line], truth: Truth) -> None:
     lines = {(x["index"], _members(x["servers"])): x for x in of(printed, "configuration")}
     entries = Counter((x["index"], x["term"], _members(x["servers"])) for x in of(printed, "configuration"))
     # Each leader may propose the same change at the same index.
-    assert max(entries.values(), default=1) == 1, "told twice"
+    assert max(entries.values(), default=1) == 1, "emitted twice"
     assert needed <= lines.keys()
     for index, members in lines:
         assert members in known[index]
@@ -514,7 +514,9 @@ def _servers(printed: Sequence[Line], truth: Truth) -> None:
     for server, times in starts.items():
         restarts = [x["time_ns"] for x in of(printed, "restart") if x["server"] == server]
         runs = [sum(start <= time_ns for start in times) for time_ns in restarts]
-        assert runs == sorted(set(runs)), f"server {server} was started at {times}, not anew at {restarts}"
+        assert runs == sorted(set(runs)), (
+            f"server {server} was started at {times}, but reported as restarted at {restarts}"
+        )
         assert 1 not in runs
 
 

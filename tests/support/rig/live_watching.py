@@ -60,7 +60,7 @@ def wait_for_late_events(cluster: Rig[Any], live: Live) -> None:
     """Wait for the events that silence proves: the end of failed elections, and of former leaderships."""
     term, _ = max(Truth({id_: cluster.log(id_) for id_ in cluster.servers}).leaders)
     live.wait_for("the last leader", lambda lines: any(line["term"] == term for line in of(lines, "leader")))
-    live.wait_for("all that is to be told", is_settled)
+    live.wait_for("all expected events", is_settled)
 
 
 def watched(cluster: Rig[Any], live: Live, file: Path, bound_ns: int = SECOND) -> Watched:

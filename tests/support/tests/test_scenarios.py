@@ -177,7 +177,7 @@ MISTAKES = {
     "at 5ms 1 -> 2 Timeout term=1": "'Timeout' is no message",
     "at 5ms 1 -> 2 Signature term=1": "'Signature' is no message",
     "at 5ms 1 -> 2 TimeoutNow": "the term is missing",
-    "at 5ms 1 -> 1 TimeoutNow term=1": "nobody talks to itself",
+    "at 5ms 1 -> 1 TimeoutNow term=1": "a server cannot send to itself",
     "at 5ms 1 -> 2 TimeoutNow term=one": "'one' is no number for term",
     "at 5ms 1 -> 2 TimeoutNow term=1 last=5": "'5' is not INDEX/TERM",
     "at 5ms 1 -> 2 TimeoutNow term=1 last=5/x": "'x' is no number",
