@@ -371,8 +371,8 @@ def figures() -> str:
         f"- A day of encrypted heartbeats takes {encrypted[2]} CPU seconds and {encrypted[3]} MB, "
         f"{encrypted[5]} of clear text.\n"
         f"- `live` keeps up with {row('compiled | small')[0].removesuffix('/s')} small messages per second.\n"
-        f"- In fault drills on real clusters, the cause was named in {named} of the {evident} captures that contained\n"
-        f"  evidence of it. Of all {views} captures, {false} produced a false statement.\n"
+        f"- With faults injected into real clusters, the cause was named in {named} of the {evident} captures that\n"
+        f"  contained evidence of it. Of all {views} captures, {false} produced a false statement.\n"
     )
 
 
