@@ -133,8 +133,8 @@ def test_a_leaderless_period_names_its_duration_and_the_leaders_before_and_after
     finding = only(facts)
     assert (finding.severity, finding.kind, finding.servers) == ("warning", "no_leader", (1, 3))
     assert finding.text == (
-        "No leader for 2.5 s: server 1, leader of term 2, lost its connections. 3 election rounds followed, 2 with a split vote. "
-        "Server 3 then became leader in term 5."
+        "No leader for 2.5 s: server 1, leader of term 2, lost its connections. 3 election rounds followed, "
+        "2 with a split vote. Server 3 then became leader in term 5."
     )
     assert finding.evidence == (at(10), at(12.5))
 

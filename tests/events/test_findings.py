@@ -12,7 +12,7 @@ from tests.support.build.tcp_fields import sent_at
 from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
 from tests.support.build.transformations import by_time
 from tests.support.drive.command import run
-from tests.support.paths import TEST_DATA
+from tests.support.paths import SITUATIONS, TEST_DATA
 
 
 def outage(path, *, is_encrypted, until):
@@ -60,3 +60,9 @@ def test_the_exit_of_the_watched_follower_does_not_end_the_leadership():
     assert "leader_ended" not in [event["event"] for event in events]
     (ended,) = [event for event in events if event["event"] == "finding_ended"]
     assert "has been down" not in ended["text"]
+
+
+def test_a_leader_that_refuses_votes_because_it_leads_is_not_reported_as_lost():
+    """Server 1 led throughout. The capture is from server 2, which moved and no longer receives heartbeats."""
+    found = finding_events(str(SITUATIONS / "member-moved.moved.pcap"))
+    assert [kind for _, kind, _ in found] == ["server_moved"]

@@ -28,6 +28,7 @@ _FEW = 2
 
 _LEADER_TRUSTED_NS = 6_000_000_000
 """How long a voter may still report a leader after its last heartbeat: dqlite's longest election timeout."""
+_PROMPT_SECONDS = 0.5
 
 
 class Visibility:
@@ -62,6 +63,8 @@ class Visibility:
             return "unreadable"
         if self._unseen.touch(gap.first.time_ns + 1, gap.last.time_ns - 1):
             return "unseen_leader"
+        if gap.ended_by == "capture_end" and self._last_leader_refuses(gap):
+            return "voter_has_leader"
         trusted_until_ns = gap.first.time_ns + _LEADER_TRUSTED_NS
         if gap.last.time_ns <= trusted_until_ns and not gap.begins and not self._places:
             return None
@@ -74,11 +77,26 @@ class Visibility:
             return "one_place"
         return None
 
-    def _is_unread(self, gap: Leaderless) -> bool:
-        """Whether one of the last leader's connections was unreadable for most of the period."""
-        leader = next(
+    def _last_leader(self, gap: Leaderless) -> ServerName | None:
+        return next(
             (leadership.leader for leadership in reversed(self._leaderships) if leadership.first <= gap.first), None
         )
+
+    def _last_leader_refuses(self, gap: Leaderless) -> bool:
+        """Whether the last leader promptly refused the latest vote request, because it still leads or has a successor.
+
+        A late refusal proves nothing: a leader that resumes after a hang first responds to the queued requests.
+        """
+        leader = self._last_leader(gap)
+        return any(
+            refusal.voter == leader and refusal.reason == "has_leader" and election.seconds <= _PROMPT_SECONDS
+            for election in between(self._elections, gap.first, gap.last)[-1:]
+            for refusal in election.refused
+        )
+
+    def _is_unread(self, gap: Leaderless) -> bool:
+        """Whether one of the last leader's connections was unreadable for most of the period."""
+        leader = self._last_leader(gap)
         begin, end = gap.first.time_ns, gap.last.time_ns
         common = (
             min(period.last_ns, end) - max(period.first_ns, begin) for period in self._unread if period.sender == leader
