@@ -29,10 +29,10 @@ _EXPLAINED_NS = 10_000_000
 _DRIFT = 2000
 """Free-running clocks drift apart by less than 1/`_DRIFT` of the elapsed time."""
 _MILLISECOND = 1_000_000
-_FEW, _MANY = 50, 3000
+_CLOCK_SAMPLE, _OVERLAP_SAMPLE = 50, 3000
 """How many packets are read to identify a file's clock, and how many to find packets that two files share."""
 _PIECE = 16 * 1024
-_FAR = 64 * 1024 * 1024
+_MAX_SEEK_BYTES = 64 * 1024 * 1024
 """Maximum number of bytes to read from a file when seeking the start time of another file."""
 
 
@@ -55,7 +55,7 @@ class _File:
         """Return packets from `begin_ns` on, keyed by the header fields that are identical in every file."""
         return {
             (segment.key, segment.sequence, segment.acknowledgement, segment.identification or segment.stamp): place
-            for place, segment in self._segments(begin_ns, _MANY)
+            for place, segment in self._segments(begin_ns, _OVERLAP_SAMPLE)
         }
 
     def _segments(self, begin_ns: int, packets: int) -> Iterator[tuple[Place, Segment]]:
@@ -67,14 +67,14 @@ class _File:
                 yield Place(packet.time_ns, packet.frame, packet.file), segment
 
     def _since(self, begin_ns: int) -> Iterator[Packet]:
-        """Yield the packets from `begin_ns` on, reading at most `_FAR` bytes of the file."""
+        """Yield the packets from `begin_ns` on, reading at most `_MAX_SEEK_BYTES` bytes of the file."""
         source = CaptureFile(self.path, self.index)
         with closing(source.items(_PIECE)) as items:
             for block in items:
                 if isinstance(block, PacketBlock):
                     times = block.columns.times
                     yield from (block.packet(row) for row in range(block.begin, block.end) if times[row] >= begin_ns)
-                if source.bytes_read > _FAR:
+                if source.bytes_read > _MAX_SEEK_BYTES:
                     return
 
 
@@ -100,10 +100,10 @@ class _Pair(NamedTuple):
 def clock_differences(sources: Sequence[CaptureFile]) -> tuple[ClockDifference, ...]:
     """Return the clocks that differ from the majority clock. Pipes are skipped because they can be read only once."""
     sources = [source for source in sources if source.size is not None and source.path != STANDARD_INPUT]
-    files = [_File(source, _FEW) for source in sources]
+    files = [_File(source, _CLOCK_SAMPLE) for source in sources]
     if next(_pairs(combinations(files, 2)), None) is None:
         # Read further, because traffic between followers may start late.
-        files = [_File(source, _MANY) for source in sources]
+        files = [_File(source, _OVERLAP_SAMPLE) for source in sources]
     return tuple(_compare(files))
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 _BACK_NS = 10_000_000_000
 """The largest backward jump in time that packet reordering can explain."""
-_ENOUGH = 200
+_SAMPLED_PACKETS = 200
 """The number of packets examined to decide whether the clock was stepped."""
 _MILLISECOND = 1_000_000
 _TICKS_NS = 50_000_000
@@ -35,10 +35,10 @@ def in_order(items: Iterable[Item], path: str) -> Iterator[Item]:
     for item in items:
         if isinstance(item, PacketBlock):
             columns, begin, end = item.columns, item.begin, item.end
-            first = first or [*islice(item, _ENOUGH)]
+            first = first or [*islice(item, _SAMPLED_PACKETS)]
             row = columns.set_back(begin, end, newest, _BACK_NS)
             if row < end:
-                after = [*islice(item.part(row, end), _ENOUGH)]
+                after = [*islice(item.part(row, end), _SAMPLED_PACKETS)]
                 if _have_one_clock(first, after):
                     if row > begin:
                         yield item.part(begin, row)

@@ -45,21 +45,23 @@ def diagnose(
     found = []
     for number, facts in enumerate((*clusters, *estimated)):
         observed = observed_by[number] if observed_by else None
-        found += [finding._replace(cluster=number) for finding in of_cluster(facts, observed, waited)]
+        found += [finding._replace(cluster=number) for finding in diagnose_cluster(facts, observed, waited)]
     found += clocks_differ(clocks, files, clusters)
     return tuple(sorted(found, key=rank))
 
 
-def of_cluster(facts: ClusterFacts, evidence: Evidence | None = None, waited: Waited | None = None) -> list[Finding]:
+def diagnose_cluster(
+    facts: ClusterFacts, evidence: Evidence | None = None, waited: Waited | None = None
+) -> list[Finding]:
     """Return the root causes in one cluster, each with its effects."""
-    from raft_dissect.diagnosis.causes import folded  # as above
+    from raft_dissect.diagnosis.causes import nest_effects  # as above
     from raft_dissect.diagnosis.clients import client_waits
-    from raft_dissect.diagnosis.kinds import FINDERS, OBSERVERS
+    from raft_dissect.diagnosis.kinds import DETECTORS, EVIDENCE_DETECTORS
 
-    found = [finding for find in FINDERS for finding in find(facts)]
+    found = [finding for find in DETECTORS for finding in find(facts)]
     if evidence is not None:
-        found += [finding for find in OBSERVERS for finding in find(facts, evidence)]
+        found += [finding for find in EVIDENCE_DETECTORS for finding in find(facts, evidence)]
     found += client_waits(facts, waited)
     if evidence is not None and evidence.has_drops:
         found = [finding for finding in found if not may_be_artifact(finding, evidence)]
-    return folded(found)
+    return nest_effects(found)

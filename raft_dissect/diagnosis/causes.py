@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.findings import SEVERITIES, Effect, Finding
-from raft_dissect.diagnosis.kinds import KINDS, lasts
+from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -16,11 +16,11 @@ _RECURRING = ("broken_connections", "restless_leadership")
 """Kinds that are ongoing only because their cause recurs. Such findings may be grouped under a cause that has ended."""
 
 
-def folded(findings: Sequence[Finding]) -> list[Finding]:
+def nest_effects(findings: Sequence[Finding]) -> list[Finding]:
     """Return the root causes, each with its effects and with the highest severity among them."""
     causes: dict[str, list[Finding]] = {}  # by the kinds that they may explain
     for finding in findings:
-        for kind in KINDS[finding.kind].explains:
+        for kind in KINDS[finding.kind].effects:
             causes.setdefault(kind, []).append(finding)
     roots = [_root(finding, causes) for finding in findings]
     followed: dict[int, list[Finding]] = {}
@@ -59,7 +59,7 @@ def _with_effects(finding: Finding, others: Sequence[Finding]) -> Finding:
 
 
 def _root(finding: Finding, causes: Mapping[str, Sequence[Finding]]) -> Finding:
-    """Return the root cause of a finding. This terminates because `Kind.explains` has no cycles."""
+    """Return the root cause of a finding. This terminates because `Kind.effects` has no cycles."""
     found = [other for other in causes.get(finding.kind, ()) if _explains(other, finding)]
     if not found:
         return finding
@@ -85,7 +85,9 @@ def _explains(cause: Finding, finding: Finding) -> bool:
     """Whether a finding is an effect of `cause`: it concerns the same server, and began during the cause."""
     if not set(cause.servers) & set(finding.servers):
         return False
-    if lasts(finding) and finding.kind not in _RECURRING:  # never list an ongoing finding under a cause that has ended
+    if (
+        is_ongoing(finding) and finding.kind not in _RECURRING
+    ):  # never list an ongoing finding under a cause that has ended
         return cause.ended is None and finding.servers[0] in cause.servers
     if not cause.evidence or not finding.evidence:
         return True

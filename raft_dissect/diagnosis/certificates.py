@@ -27,8 +27,8 @@ def aborted_handshakes(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
     Handshakes that may come from other programs on the members' hosts are reported as notes.
     """
     found = handshake_failures(facts, evidence)
-    for lasts in (True, False):
-        if pairs := [failure for failure in found if failure.of_members and (failure.ended is None) == lasts]:
+    for is_ongoing in (True, False):
+        if pairs := [failure for failure in found if failure.of_members and (failure.ended is None) == is_ongoing]:
             yield _finding(pairs, facts, evidence)
     others = [failure for failure in found if not failure.of_members and failure.ended is None]
     yield from map(_of_other_program, sorted(others, key=lambda failure: -len(failure.handshakes))[:_MAX_NOTES])

@@ -15,7 +15,7 @@ Severity = Literal["problem", "warning", "note"]
 SEVERITIES: tuple[Severity, ...] = ("problem", "warning", "note")
 """Most severe first."""
 
-MANY = 10
+MAX_SEPARATE_FINDINGS = 10
 """Maximum number of occurrences that are reported individually. More are merged into one finding."""
 
 
@@ -58,6 +58,6 @@ class Finding(NamedTuple):
 
 def last_unless_recurring(times: Sequence[Place], end: Place | None) -> Place | None:
     """Return the end of a recurring fault, which is its last occurrence; None if the fault may still recur at `end`."""
-    recent = times[-MANY:]
+    recent = times[-MAX_SEPARATE_FINDINGS:]
     interval_ns = (recent[-1].time_ns - recent[0].time_ns) / max(len(recent) - 1, 1)
     return None if end is None or end.time_ns - recent[-1].time_ns <= 2 * interval_ns else recent[-1]

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
 
-_FEW = 2
+_MIN_HOSTS = 2
 
 
 def two_hosts(facts: ClusterFacts) -> Iterator[Finding]:
@@ -94,7 +94,7 @@ def own_addresses(facts: ClusterFacts) -> Iterator[Finding]:
     hosts = dict.fromkeys(
         known.host for known in facts.servers if known.host is not None and not is_loopback(known.host)
     )
-    if facts.configuration is None or len(hosts) < _FEW:
+    if facts.configuration is None or len(hosts) < _MIN_HOSTS:
         return
     for member in with_unroutable_address(facts.configuration.servers):
         yield Finding(

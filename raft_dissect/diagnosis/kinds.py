@@ -45,21 +45,21 @@ class Kind(NamedTuple):
 
     meaning: str
     """A one-line description, for `explain` and the manual."""
-    found_by: Callable[[ClusterFacts], Iterator[Finding]] | None
+    detector: Callable[[ClusterFacts], Iterator[Finding]] | None
     """The detector that reads the cluster's facts; None if the kind is detected elsewhere."""
-    explains: tuple[str, ...] = ()
+    effects: tuple[str, ...] = ()
     """The kinds that count as effects of this one if they concern the same servers at the same time."""
     of_capture: bool = False
     """Whether the kind describes the capture rather than the cluster. Such findings are listed last."""
     tracks_end: bool = False
     """Whether a finding without `ended` is ongoing. Ongoing findings come first, and make `health` degraded."""
-    observed_by: Callable[[ClusterFacts, Evidence], Iterator[Finding]] | None = None
+    evidence_detector: Callable[[ClusterFacts, Evidence], Iterator[Finding]] | None = None
     """The detector that also reads evidence below the Raft layer (TCP, TLS, ARP, processes)."""
     topics: tuple[str, ...] = ()
     """Names of the troubleshooting topics in `topics.py` that `explain` prints for this kind."""
 
 
-_OF_MISSING = (
+_ABSENCE_EFFECTS = (
     "failed_connections",
     "broken_connections",
     "zero_window",
@@ -71,8 +71,8 @@ _OF_MISSING = (
 )
 """The possible effects of a missing server."""
 _ABSENCES = ("server_down", "server_gone", "silent_follower", "server_unresponsive")
-_OF_BLOCKED_LINKS = ("election_storm", "server_unresponsive", *_OF_MISSING)
-_OF_CLIENTS = ("long_wait", "locked_database")
+_BLOCKED_LINK_EFFECTS = ("election_storm", "server_unresponsive", *_ABSENCE_EFFECTS)
+_CLIENT_EFFECTS = ("long_wait", "locked_database")
 KINDS: dict[str, Kind] = {
     "blocking_statement": Kind(
         "a long SQL statement kept the leader from sending heartbeats",
@@ -83,18 +83,18 @@ KINDS: dict[str, Kind] = {
             "server_unresponsive",
             "log_truncated",
             "stale_clients",
-            *_OF_CLIENTS,
-            *_OF_MISSING,
+            *_CLIENT_EFFECTS,
+            *_ABSENCE_EFFECTS,
         ),
         tracks_end=True,
-        observed_by=waiting.blocking_statements,
+        evidence_detector=waiting.blocking_statements,
         topics=("statements",),
     ),
     "writes_failing": Kind(
         "clients' writes keep failing because of the storage, or because they go to a server that is not the leader",
         None,
         tracks_end=True,
-        observed_by=writes.failing_writes,
+        evidence_detector=writes.failing_writes,
         topics=("full-disk", "statements"),
     ),
     "no_leader": Kind(
@@ -103,8 +103,8 @@ KINDS: dict[str, Kind] = {
         (
             *_ABSENCES,
             *("server_restarted", "connections_lost"),
-            *("election_storm", "restless_leadership", *_OF_CLIENTS),
-            *_OF_MISSING,
+            *("election_storm", "restless_leadership", *_CLIENT_EFFECTS),
+            *_ABSENCE_EFFECTS,
         ),
         tracks_end=True,
         topics=("quorum", "elections", "logs"),
@@ -112,83 +112,90 @@ KINDS: dict[str, Kind] = {
     "restart_loop": Kind(
         "a server is in a restart loop",
         restarts.restart_loops,
-        ("server_down", "server_restarted", "connections_lost", *_OF_MISSING),
+        ("server_down", "server_restarted", "connections_lost", *_ABSENCE_EFFECTS),
         tracks_end=True,
         topics=("logs",),
     ),
     "server_down": Kind(
         "a server's process is not running",
         missing.missing_servers,
-        _OF_MISSING,
+        _ABSENCE_EFFECTS,
         tracks_end=True,
-        observed_by=restarts.unwatched_exits,
+        evidence_detector=restarts.unwatched_exits,
         topics=("logs",),
     ),
     "server_gone": Kind(
         "a host is unreachable: it acknowledges nothing",
         missing.missing_servers,
-        _OF_MISSING,
+        _ABSENCE_EFFECTS,
         tracks_end=True,
         topics=("network", "addresses"),
     ),
     "server_unresponsive": Kind(
         "a server does not respond, and the capture cannot show whether its process or the network failed",
         missing.missing_servers,
-        _OF_MISSING,
+        _ABSENCE_EFFECTS,
         tracks_end=True,
         topics=("logs", "network"),
     ),
     "server_restarted": Kind(
-        "a server restarted", restarts.restarted_servers, _OF_MISSING, tracks_end=True, topics=("logs",)
+        "a server restarted", restarts.restarted_servers, _ABSENCE_EFFECTS, tracks_end=True, topics=("logs",)
     ),
     "connections_lost": Kind(
         "a server lost all its connections, and soon reconnected",
         restarts.restarted_servers,
-        _OF_MISSING,
+        _ABSENCE_EFFECTS,
         tracks_end=True,
         topics=("logs", "network"),
     ),
     "firewall": Kind(
         "connections to a server are rejected or not answered",
         blocked.blocked_links,
-        _OF_BLOCKED_LINKS,
+        _BLOCKED_LINK_EFFECTS,
         tracks_end=True,
         topics=("network",),
     ),
     "partition": Kind(
         "a network partition separated some of the servers",
         blocked.blocked_links,
-        ("no_leader", "election_storm", "restless_leadership", "log_truncated", "server_unresponsive", *_OF_MISSING),
+        (
+            "no_leader",
+            "election_storm",
+            "restless_leadership",
+            "log_truncated",
+            "server_unresponsive",
+            *_ABSENCE_EFFECTS,
+        ),
         tracks_end=True,
         topics=("network",),
     ),
     "lost_one_way": Kind(
         "packets between two servers are lost in one direction",
         blocked.blocked_links,
-        _OF_BLOCKED_LINKS,
+        _BLOCKED_LINK_EFFECTS,
         tracks_end=True,
         topics=("network",),
     ),
     "large_packets_lost": Kind(
         "large packets are lost and small ones arrive, which indicates an MTU mismatch",
         blocked.packets_too_big,
-        _OF_BLOCKED_LINKS,
+        _BLOCKED_LINK_EFFECTS,
         tracks_end=True,
         topics=("network",),
     ),
     "two_hosts": Kind(
         "two hosts use the same server id",
         identity.two_hosts,
-        ("election_storm", "lost_entries", *_OF_MISSING),
+        ("election_storm", "lost_entries", *_ABSENCE_EFFECTS),
         tracks_end=True,
         topics=("membership",),
     ),
     "address_conflict": Kind(
         "another host claims a server's IP address",
         None,
-        ("server_moved", "server_unresponsive", "connections_lost", "peers_down", "no_leader", *_OF_MISSING),
+        ("server_moved", "server_unresponsive", "connections_lost", "peers_down", "no_leader", *_ABSENCE_EFFECTS),
         tracks_end=True,
-        observed_by=addresses.address_conflicts,
+        evidence_detector=addresses.address_conflicts,
         topics=("addresses",),
     ),
     "not_listening": Kind(
@@ -196,13 +203,13 @@ KINDS: dict[str, Kind] = {
         None,
         ("failed_connections",),
         tracks_end=True,
-        observed_by=addresses.closed_listeners,
+        evidence_detector=addresses.closed_listeners,
         topics=("addresses", "logs"),
     ),
     "connections_dropped": Kind(
         "established connections deliver nothing while new ones work, as when a firewall or NAT loses their state",
         addresses.forgotten_connections,
-        _OF_BLOCKED_LINKS,
+        _BLOCKED_LINK_EFFECTS,
         tracks_end=True,
         topics=("addresses", "network"),
     ),
@@ -211,22 +218,22 @@ KINDS: dict[str, Kind] = {
         None,
         ("silent_follower", "server_unresponsive", "slow_follower"),
         tracks_end=True,
-        observed_by=rhythm.stalling_followers,
+        evidence_detector=rhythm.stalling_followers,
         topics=("starvation",),
     ),
     "former_member": Kind(
         "a server that was removed or demoted keeps requesting votes",
         None,
         ("vain_candidate",),
-        observed_by=rhythm.ignored_candidates,
+        evidence_detector=rhythm.ignored_candidates,
         topics=("membership",),
     ),
     "server_moved": Kind(
         "a server's address changed, and the leader still uses the old one",
         identity.moved,
-        (*_ABSENCES, *_OF_MISSING),
+        (*_ABSENCES, *_ABSENCE_EFFECTS),
         tracks_end=True,
-        observed_by=identity.readdressed,
+        evidence_detector=identity.readdressed,
         topics=("membership",),
     ),
     "own_address": Kind(
@@ -262,7 +269,7 @@ KINDS: dict[str, Kind] = {
     "silent_follower": Kind(
         "a server's process hangs: it does not respond, although its host acknowledges the requests",
         missing.missing_servers,
-        _OF_MISSING,
+        _ABSENCE_EFFECTS,
         tracks_end=True,
         topics=("starvation", "statements", "logs"),
     ),
@@ -352,7 +359,7 @@ KINDS: dict[str, Kind] = {
     "slow_network": Kind(
         "the TCP round-trip time is high compared with the election timeout",
         network.slow_network,
-        observed_by=rhythm.slow_encrypted_links,
+        evidence_detector=rhythm.slow_encrypted_links,
         topics=("network",),
     ),
     "failed_transfer": Kind("a leadership transfer failed", membership.failed_transfers, topics=("logs",)),
@@ -373,27 +380,27 @@ KINDS: dict[str, Kind] = {
         None,
         ("long_wait",),
         tracks_end=True,
-        observed_by=writes.locked_databases,
+        evidence_detector=writes.locked_databases,
         topics=("locks",),
     ),
     "stale_clients": Kind(
         "clients still wait for a former leader",
         None,
         tracks_end=True,
-        observed_by=waiting.stale_clients,
+        evidence_detector=waiting.stale_clients,
         topics=("clients",),
     ),
     "upgrade_pending": Kind(
         "members of LXD or Incus have different versions, so the upgraded ones wait for the others",
         None,
         tracks_end=True,
-        observed_by=upgrades.pending_upgrades,
+        evidence_detector=upgrades.pending_upgrades,
         topics=("upgrades",),
     ),
     "peers_down": Kind(
         "a server sees no leader and cannot reach several peers",
         peers.peers_down,
-        (*_ABSENCES, *_OF_MISSING),
+        (*_ABSENCES, *_ABSENCE_EFFECTS),
         tracks_end=True,
         topics=("quorum", "logs"),
     ),
@@ -401,22 +408,22 @@ KINDS: dict[str, Kind] = {
         "a running server does not respond to the handshakes of new connections",
         None,
         tracks_end=True,
-        observed_by=handshakes.stalled_handshakes,
+        evidence_detector=handshakes.stalled_handshakes,
         topics=("open-files",),
     ),
     "handshakes_aborted": Kind(
         "TLS handshakes between members are aborted, as when a certificate has expired or is not trusted",
         None,
-        ("no_leader", "peers_down", *_OF_BLOCKED_LINKS),
+        ("no_leader", "peers_down", *_BLOCKED_LINK_EFFECTS),
         tracks_end=True,
-        observed_by=certificates.aborted_handshakes,
+        evidence_detector=certificates.aborted_handshakes,
         topics=("certificates", "clocks"),
     ),
     "connection_pileup": Kind(
         "a host keeps opening connections to a server and does not close them",
         None,
         tracks_end=True,
-        observed_by=pileups.pileups,
+        evidence_detector=pileups.pileups,
         topics=("open-files",),
     ),
     "clocks_differ": Kind("a server's clock differs from the other servers' clocks", None, topics=("clocks",)),
@@ -426,7 +433,7 @@ KINDS: dict[str, Kind] = {
         None,
         ("one_sided", "unseen_leader"),
         of_capture=True,
-        observed_by=addresses.translated_sources,
+        evidence_detector=addresses.translated_sources,
         topics=("addresses",),
     ),
     "one_sided": Kind(
@@ -446,8 +453,8 @@ KINDS: dict[str, Kind] = {
     ),
 }
 """Every kind of finding, in order of detection. If two kinds can explain a third, the earlier kind takes precedence."""
-FINDERS = tuple(dict.fromkeys(kind.found_by for kind in KINDS.values() if kind.found_by is not None))
-OBSERVERS = tuple(kind.observed_by for kind in KINDS.values() if kind.observed_by is not None)
+DETECTORS = tuple(dict.fromkeys(kind.detector for kind in KINDS.values() if kind.detector is not None))
+EVIDENCE_DETECTORS = tuple(kind.evidence_detector for kind in KINDS.values() if kind.evidence_detector is not None)
 
 
 def explain_command(findings: Iterable[Finding]) -> str | None:
@@ -457,7 +464,7 @@ def explain_command(findings: Iterable[Finding]) -> str | None:
     return f"raft-dissect explain {' '.join(with_steps)}" if with_steps else None
 
 
-def lasts(finding: Finding) -> bool:
+def is_ongoing(finding: Finding) -> bool:
     """Whether a finding is known to be ongoing at the end of the capture."""
     parts: tuple[Finding | Effect, ...] = (finding, *finding.effects)
     return finding.severity != "note" and any(KINDS[part.kind].tracks_end and part.ended is None for part in parts)
@@ -465,4 +472,9 @@ def lasts(finding: Finding) -> bool:
 
 def rank(finding: Finding) -> tuple[bool, bool, int, tuple[Place, ...]]:
     """Return the sort key: ongoing findings first, then by severity, and findings about the capture last."""
-    return KINDS[finding.kind].of_capture, not lasts(finding), SEVERITIES.index(finding.severity), finding.evidence[:1]
+    return (
+        KINDS[finding.kind].of_capture,
+        not is_ongoing(finding),
+        SEVERITIES.index(finding.severity),
+        finding.evidence[:1],
+    )

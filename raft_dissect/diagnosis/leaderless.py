@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.thresholds import RECONNECT_NS
-from raft_dissect.diagnosis.findings import MANY, Finding
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
 from raft_dissect.diagnosis.peers import describe
 from raft_dissect.diagnosis.words import (
     NETWORK_BETWEEN,
@@ -107,7 +107,11 @@ def times_without_a_leader(facts: ClusterFacts) -> Iterator[Finding]:
     outages = [period for period in times if period.seconds >= _OUTAGE_SECONDS]
     found: list[Finding] = []
     for alike in (short, outages):
-        found += [_merged(facts, alike)] if len(alike) > MANY else [_single(facts, period) for period in alike]
+        found += (
+            [_merged(facts, alike)]
+            if len(alike) > MAX_SEPARATE_FINDINGS
+            else [_single(facts, period) for period in alike]
+        )
     yield from sorted(found, key=lambda finding: finding.evidence[:1])
 
 
@@ -185,17 +189,17 @@ def explain(facts: ClusterFacts, interval: Leaderless) -> Cause:
 
 def _no_quorum(facts: ClusterFacts, interval: Leaderless, _: Leadership | None) -> Cause | None:
     """Cause: too many voters were missing at once for a quorum."""
-    lasts = interval.ended_by == "capture_end"
+    is_ongoing = interval.ended_by == "capture_end"
     moments = [absence.begun for absence in facts.absences if absence.overlaps(interval.first, interval.last)]
     if not moments:
         return None
-    moments = [interval.last] if lasts else moments
+    moments = [interval.last] if is_ongoing else moments
     members = min(
         (quorum(facts, max(moment, interval.first)) for moment in moments), key=lambda found: found.surplus_voters
     )
     names = tuple(sorted((absence.server for absence in members.missing), key=str))
-    text = describe(members.missing, lasts=lasts)
-    if not members.all_vote and lasts and len(names) > 1:
+    text = describe(members.missing, is_ongoing=is_ongoing)
+    if not members.all_vote and is_ongoing and len(names) > 1:
         return Cause(text, f"{capital(bring_back(members))}.", names)
     if not members.lacking:
         return None
@@ -205,11 +209,11 @@ def _no_quorum(facts: ClusterFacts, interval: Leaderless, _: Leadership | None) 
     if members.others:
         text += f", and {servers(members.others)} cannot vote"
     is_network = {absence.kind for absence in members.missing} - {"gone"} == {"cut_off"}
-    return Cause(text, NETWORK_BETWEEN if is_network else _bring_back(members, lasts), names)
+    return Cause(text, NETWORK_BETWEEN if is_network else _bring_back(members, is_ongoing), names)
 
 
-def _bring_back(members: Quorum, lasts: bool) -> str:
-    if not lasts:
+def _bring_back(members: Quorum, is_ongoing: bool) -> str:
+    if not is_ongoing:
         return "Restart servers one at a time, and wait until each follows the leader again."
     return f"{capital(bring_back(members))} to restore quorum.{_EVEN.get(len(members.voters), '')}"
 

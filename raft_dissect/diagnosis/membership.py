@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.findings import MANY, Finding
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
 from raft_dissect.diagnosis.words import REASONS, capital, seconds_between, server, servers
 from raft_dissect.util.units import duration
 from raft_dissect.wire import table
@@ -35,7 +35,7 @@ def failed_transfers(facts: ClusterFacts) -> Iterator[Finding]:
             key = transfer.leader, transfer.target, transfer.outcome, _why(transfer)
             alike.setdefault(key, []).append(transfer)
     for transfers in alike.values():
-        if len(transfers) > MANY:
+        if len(transfers) > MAX_SEPARATE_FINDINGS:
             yield _failed(transfers, f"{len(transfers):,} times")
         else:
             yield from (_failed([transfer], f"in term {transfer.term}") for transfer in transfers)

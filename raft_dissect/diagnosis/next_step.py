@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.quorum import FEW
-from raft_dissect.diagnosis.kinds import KINDS, lasts
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 from raft_dissect.diagnosis.missing import rejection_before
 from raft_dissect.diagnosis.words import bring_back, server, servers
 
@@ -33,7 +33,7 @@ _CAUSES = {
     "retransmissions": "has packet loss: check its links",
 }
 """Kinds of findings that are more specific than a server's absence."""
-_OF_CLIENTS = {
+_CLIENT_FAULTS = {
     "locked_database": "the database is locked",
     "writes_failing": "writes keep failing",
     "blocking_statement": "a statement blocks the leader",
@@ -41,7 +41,7 @@ _OF_CLIENTS = {
     "upgrade_pending": "an upgrade is incomplete",
 }
 """Kinds of findings that need their own action, regardless of other faults on the same servers."""
-_OF_LINKS = ("partition", "retransmissions", "lost_one_way")
+_LINK_FAULTS = ("partition", "retransmissions", "lost_one_way")
 _CATCH_UP_FAULTS = (
     "repeated_snapshots",
     "snapshot_too_large",
@@ -59,7 +59,9 @@ _SLOW = ("slow_leader_disk", "slow_disks")
 def next_step(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> str | None:
     """Return the recommended action; None if no fault is known. `findings` are the cluster's findings, worst first."""
     members = health.members
-    lasting = [finding for finding in findings if lasts(finding) and not _spares_voters(finding, members)]
+    lasting = [
+        finding for finding in findings if is_ongoing(finding) and not _affects_only_non_voters(finding, members)
+    ]
     if health.state == "no_leader":
         if members.lacking or len(members.missing) > 1:
             return bring_back(members)
@@ -74,7 +76,7 @@ def next_step(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) 
     steps += [_about_behind(facts, name, findings) for name in dict.fromkeys(behind)]
     covered = {*behind, *(absence.server for absence in members.missing)}
     for finding in lasting:
-        if finding.kind in _OF_CLIENTS:
+        if finding.kind in _CLIENT_FAULTS:
             steps.append(_action(finding))
         elif covered.isdisjoint(finding.servers):
             # Only the finding's own text says whether the server that dials an old address is still a member.
@@ -86,17 +88,17 @@ def next_step(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) 
 
 def _action(finding: Finding) -> str:
     advice = first_sentence(finding.advice)
-    return f"{_OF_CLIENTS[finding.kind]}: {advice}" if finding.kind in _OF_CLIENTS else advice
+    return f"{_CLIENT_FAULTS[finding.kind]}: {advice}" if finding.kind in _CLIENT_FAULTS else advice
 
 
-def _spares_voters(finding: Finding, members: Quorum) -> bool:
+def _affects_only_non_voters(finding: Finding, members: Quorum) -> bool:
     """Whether a finding affects only a stand-by, a spare or their links, in a cluster with enough voters."""
-    if finding.kind in _OF_CLIENTS:
+    if finding.kind in _CLIENT_FAULTS:
         return False
-    if len(members.voters) < FEW and finding.kind in (*_CATCH_UP_FAULTS, "lagging_follower"):
+    if len(members.voters) < USUAL_VOTERS and finding.kind in (*_CATCH_UP_FAULTS, "lagging_follower"):
         return False  # the server is being promoted
     ends = finding.servers[:2] if len(finding.servers) == 2 else finding.servers[:1]
-    return any(name in members.others for name in ends[: 2 if finding.kind in _OF_LINKS else 1])
+    return any(name in members.others for name in ends[: 2 if finding.kind in _LINK_FAULTS else 1])
 
 
 def about_slow_writes(findings: Sequence[Finding]) -> str | None:

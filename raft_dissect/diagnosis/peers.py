@@ -59,11 +59,11 @@ def _observers(facts: ClusterFacts, missing: Sequence[ServerName]) -> tuple[Serv
     return tuple(dict.fromkeys(senders))
 
 
-def describe(missing: Sequence[Absence], *, lasts: bool = True) -> str:
+def describe(missing: Sequence[Absence], *, is_ongoing: bool = True) -> str:
     """Describe missing servers, such as "servers 1 and 2 are down, and server 3 is hung"."""
     by_state: dict[str, list[ServerName]] = {}
     for absence in sorted(missing, key=lambda absence: str(absence.server)):
         state = "unreachable" if absence.evidence == "isolated" else STATES[absence.kind]
         by_state.setdefault(state, []).append(absence.server)
-    verbs = ("is", "are") if lasts else ("was", "were")
+    verbs = ("is", "are") if is_ongoing else ("was", "were")
     return ", and ".join(f"{servers(names)} {verbs[len(names) > 1]} {state}" for state, names in by_state.items())

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.findings import MANY, Finding
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
 from raft_dissect.diagnosis.words import capital, seconds_between, server
 from raft_dissect.util.units import counted, duration
 
@@ -118,13 +118,13 @@ def truncated_logs(facts: ClusterFacts) -> Iterator[Finding]:
     """Report entries that a new leader overwrote. This is normal after a leader change if they were uncommitted."""
     times = Counter(truncation.follower for truncation in facts.truncations)
     for truncation in facts.truncations:
-        if times[truncation.follower] <= MANY:
+        if times[truncation.follower] <= MAX_SEPARATE_FINDINGS:
             what = (
                 f"its log from index {truncation.first_index} ({counted(truncation.entries, 'known entry')}), "
                 f"because it conflicted with the leader's ({server(truncation.leader)}, term {truncation.term})."
             )
             yield _truncated(what, [truncation])
-    for follower in (name for name, count in times.items() if count > MANY):
+    for follower in (name for name, count in times.items() if count > MAX_SEPARATE_FINDINGS):
         truncations = [truncation for truncation in facts.truncations if truncation.follower == follower]
         entries = sum(truncation.entries for truncation in truncations)
         what = f"its log {len(truncations):,} times ({entries:,} known entries), because of conflicts with leaders."

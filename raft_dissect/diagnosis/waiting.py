@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.thresholds import HUNG_NS, STALE_NS, TOGETHER_NS, WRITING_NS
 from raft_dissect.diagnosis.clients import quoted
-from raft_dissect.diagnosis.findings import MANY, Finding
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
 from raft_dissect.diagnosis.words import listed, seconds_between, server
 from raft_dissect.util.units import SECOND_NS, counted, duration
 from raft_dissect.values.activity import PAUSE_NS
@@ -37,7 +37,7 @@ def blocking_statements(facts: ClusterFacts, evidence: Evidence) -> Iterator[Fin
         stalls = [gap for gap in gaps if (led := facts.leader_at(gap.first)) is not None and led.leader == name]
         waits = clients.all_waits() if stalls else []
         found = (_blocking(facts, evidence, name, gap, waits) for gap in sorted(stalls, key=lambda gap: gap.first))
-        yield from [finding for finding in found if finding is not None][-MANY:]
+        yield from [finding for finding in found if finding is not None][-MAX_SEPARATE_FINDINGS:]
 
 
 def _blocking(
@@ -222,7 +222,7 @@ def _stale(name: ServerName, stale: Sequence[_Waiting], leader: Leadership, end:
     clients = listed([*(str(waiting.client) for waiting in stale[:_MAX_LISTED]), *more])
     is_single, is_read = len(stale) == 1, any(waiting.is_read for waiting in stale)
     verb = ("waits" if is_single else "wait") if is_read else f"{'seems' if is_single else 'seem'} to wait"
-    hosts = listed(sorted({waiting.client.host for waiting in stale})[:MANY])
+    hosts = listed(sorted({waiting.client.host for waiting in stale})[:MAX_SEPARATE_FINDINGS])
     return Finding(
         severity="warning" if is_written else "problem",
         kind="stale_clients",
@@ -232,5 +232,5 @@ def _stale(name: ServerName, stale: Sequence[_Waiting], leader: Leadership, end:
         advice=f"Restart the applications on {hosts}, which still wait for {server(name)}. Without a timeout of "
         "their own, they can wait for 15 minutes or longer.",
         servers=(name,),
-        evidence=tuple(waiting.asked for waiting in stale[:MANY]),
+        evidence=tuple(waiting.asked for waiting in stale[:MAX_SEPARATE_FINDINGS]),
     )

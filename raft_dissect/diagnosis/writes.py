@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.clients import quoted
-from raft_dissect.diagnosis.findings import MANY, Finding
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
 from raft_dissect.diagnosis.words import capital, listed, seconds_between, server, servers
 from raft_dissect.util.units import counted, duration
 from raft_dissect.values.client_activity import QUIET_NS, may_be_equal
@@ -60,7 +60,7 @@ def locked_databases(facts: ClusterFacts, evidence: Evidence) -> Iterator[Findin
         found = [finding for run in runs if (finding := _held_lock(facts, evidence, name, clients, run)) is not None]
         if not found or found[-1].ended is not None:
             found += _queued_writers(facts, evidence, name, clients)
-        yield from found[-MANY:] or _contention(name, clients)
+        yield from found[-MAX_SEPARATE_FINDINGS:] or _contention(name, clients)
 
 
 def _is_held(clients: ServerActivity, holder: Request | None) -> bool:
@@ -85,29 +85,33 @@ def _held_lock(
     if is_written and run.released is None:
         return None  # clients that the capture does not show are writing
     is_recent = run.released is None and holder is None and end.time_ns - latest.place.time_ns <= WRITING_NS
-    lasts = (is_held or is_recent) and not _is_deposed(facts, name, latest.place)
+    is_ongoing = (is_held or is_recent) and not _is_deposed(facts, name, latest.place)
     failed = f'{counted(run.times, "statement")} failed with "database is locked"'
     if not run.succeeded:
         failed += ", and no write succeeded"
     since = min(run.first, holder.place) if holder is not None else run.first
-    time = f"for {'at least ' * (holder is None)}{duration(seconds_between(since, end if lasts else latest.place))}"
-    who, advice = _unseen_holder(evidence, name, run) if holder is None else _seen_holder(holder, latest, lasts=lasts)
+    time = (
+        f"for {'at least ' * (holder is None)}{duration(seconds_between(since, end if is_ongoing else latest.place))}"
+    )
+    who, advice = (
+        _unseen_holder(evidence, name, run) if holder is None else _seen_holder(holder, latest, is_ongoing=is_ongoing)
+    )
     return Finding(
-        severity="problem" if lasts else "warning",
+        severity="problem" if is_ongoing else "warning",
         kind="locked_database",
-        text=f"The write lock on {server(name)} {'has been' if lasts else 'was'} held {time}: {failed}. {who}",
+        text=f"The write lock on {server(name)} {'has been' if is_ongoing else 'was'} held {time}: {failed}. {who}",
         advice=advice,
         servers=(name,),
         evidence=(run.first, latest.place),
-        ended=None if lasts else run.released or latest.place,
+        ended=None if is_ongoing else run.released or latest.place,
     )
 
 
-def _seen_holder(holder: Request, refusal: Refusal | None, *, lasts: bool) -> tuple[str, str]:
+def _seen_holder(holder: Request, refusal: Refusal | None, *, is_ongoing: bool) -> tuple[str, str]:
     likely = "" if refusal is not None and refusal.is_same_database else "likely "
     client = holder.stream.source
     who = f"The {likely}holder is client {client}, whose transaction took the lock with {quoted(holder.body)}."
-    return who, _end_holder(str(client)) if lasts else "Keep write transactions short."
+    return who, _end_holder(str(client)) if is_ongoing else "Keep write transactions short."
 
 
 def _end_holder(client: str) -> str:
@@ -144,7 +148,7 @@ def _queued_writers(
         ]
         is_last_writer = clients.written.last_ns <= holder.place.time_ns
         if queued and not session.is_waiting and is_last_writer and not _is_deposed(facts, name, holder.place):
-            who, advice = _seen_holder(holder, None, lasts=True)
+            who, advice = _seen_holder(holder, None, is_ongoing=True)
             yield Finding(
                 severity="problem",
                 kind="locked_database",
@@ -160,7 +164,7 @@ def _queued_writers(
 
 def _contention(name: ServerName, clients: ServerActivity) -> Iterator[Finding]:
     times, refusal, last = clients.locked
-    if refusal is None or (times < MANY and refusal.held_ns < _NOTABLE_HOLD_NS):
+    if refusal is None or (times < MAX_SEPARATE_FINDINGS and refusal.held_ns < _NOTABLE_HOLD_NS):
         return
     who = "The capture does not show who was writing."
     if refusal.holder is not None:
@@ -189,7 +193,7 @@ def failing_writes(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]
             if not episodes or run.first.time_ns - _latest(episodes[-1]).place.time_ns > QUIET_NS:
                 episodes.append([])
             episodes[-1].append((run, name))
-    for episode in episodes[-MANY:]:
+    for episode in episodes[-MAX_SEPARATE_FINDINGS:]:
         span_ns = _latest(episode).place.time_ns - episode[0][0].first.time_ns
         if span_ns >= FAILING_NS and sum(run.times for run, _ in episode) >= _MIN_FAILURES:
             yield _failing(facts, evidence, episode)

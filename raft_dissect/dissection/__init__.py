@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Protocol, runtime_checkable
 from raft_dissect.capture import Capture, UnavailableError, open_capture
 from raft_dissect.dissection.client_waits import LongWaits, Waited
 from raft_dissect.streams import Engine
-from raft_dissect.streams.wrappers import FEW, is_wrapped, wrappers
+from raft_dissect.streams.wrappers import SAMPLED_PACKETS, is_wrapped, wrappers
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import (
     CaptureProblem,
@@ -341,7 +341,7 @@ class Dissection:
         """Yield the items, after unwrapping the link types and tunnels that only tshark supports."""
         examined = 0
         for item in items:
-            if self._unwrapping is None and isinstance(item, PacketBlock) and examined < FEW:
+            if self._unwrapping is None and isinstance(item, PacketBlock) and examined < SAMPLED_PACKETS:
                 examined += len(item)
                 if is_wrapped(item):
                     with suppress(UnavailableError):  # the report suggests installing tshark

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.drops import is_blind
-from raft_dissect.diagnosis import of_cluster
+from raft_dissect.diagnosis import diagnose_cluster
 from raft_dissect.diagnosis.causes import flattened
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.events.kinds import ClusterEvent
@@ -67,7 +67,7 @@ class FindingEvents:
         now = evidence.end
         history = len(facts.elections) + len(facts.configurations) + sum(len(path.events) for path in facts.paths)
         self.due_ns = now.time_ns + max(_POLL_NS, _NS_PER_FACT * history)
-        self.lasting = of_cluster(facts, evidence)
+        self.lasting = diagnose_cluster(facts, evidence)
         found = [finding for finding in flattened(self.lasting) if not KINDS[finding.kind].of_capture]
         yield from self._ended(found, facts, evidence, cluster)
         new = [

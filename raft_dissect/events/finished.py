@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 F = TypeVar("F")
-_FEW = 64
+_MAX_OUTDATED = 64
 """The number of outdated facts of each kind that may accumulate before they are purged."""
 
 
@@ -21,7 +21,7 @@ class EmittedFacts:
     def pending(self, kind: object, facts: Sequence[F]) -> list[F]:
         """Return the facts that may still have events to emit. `facts` must be all current facts of this kind."""
         emitted = self._facts.setdefault(kind, {})
-        if len(emitted) > _FEW + 2 * len(facts):
+        if len(emitted) > _MAX_OUTDATED + 2 * len(facts):
             given = set(map(id, facts))
             emitted = self._facts[kind] = {key: fact for key, fact in emitted.items() if key in given}
         return [fact for fact in facts if id(fact) not in emitted]

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.cluster.facts import Leaderless
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.leaderless import settled
-from raft_dissect.cluster.state.quorum import FEW
-from raft_dissect.diagnosis.kinds import lasts, rank
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+from raft_dissect.diagnosis.kinds import is_ongoing, rank
 from raft_dissect.diagnosis.next_step import about_slow_writes, capture_at, first_sentence, next_step
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.diagnosis.writes import writes_succeed
@@ -63,7 +63,7 @@ class Condition(NamedTuple):
     """None if the capture does not show whether writes succeed."""
 
 
-def conditions(report: Report, ports: Collection[int] = (), least: int = FEW) -> tuple[Condition, ...]:
+def conditions(report: Report, ports: Collection[int] = (), least: int = USUAL_VOTERS) -> tuple[Condition, ...]:
     """Return the condition of each cluster in a report, or a single `unknown` condition if there is no cluster.
 
     `ports` lists the ports that are known to carry Raft. `least` is the minimum number of servers that must be visible
@@ -77,13 +77,13 @@ def conditions(report: Report, ports: Collection[int] = (), least: int = FEW) ->
 
 
 def condition(
-    facts: ClusterFacts, root_causes: Sequence[Finding], ports: Collection[int] = (), least: int = FEW
+    facts: ClusterFacts, root_causes: Sequence[Finding], ports: Collection[int] = (), least: int = USUAL_VOTERS
 ) -> Condition:
     """Return the final condition of one cluster. `ports` and `least` are as for `conditions`."""
     ranked = sorted(root_causes, key=rank)
     found = _condition(_confirmed(facts, ports), ranked, least)
     absences = {absence.server: absence for absence in facts.absences if not (absence.ended or absence.unwatched)}
-    lasting = tuple(filter(lasts, ranked))
+    lasting = tuple(filter(is_ongoing, ranked))
     is_led = found.leader is not None and found.members is not None and not found.members.lacking
     has_quorum = False if found.state == "no_leader" else is_led or None
     return found._replace(
@@ -137,7 +137,7 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
 
 
 def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding]) -> tuple[str, str]:
-    isolated = next((finding for finding in findings if finding.kind in _ISOLATING and lasts(finding)), None)
+    isolated = next((finding for finding in findings if finding.kind in _ISOLATING and is_ongoing(finding)), None)
     if isolated is not None:
         reason = first_sentence(isolated.text)
         return reason if isolated.kind == "peers_down" else reason.partition(": ")[0], first_sentence(isolated.advice)

@@ -114,7 +114,7 @@ class Observer:
             observed.handshake = Handshake(self.observations, self._route(observed))
         if is_tls or data.startswith(_DQLITE_HANDSHAKE):
             observed.hello = place
-            self.observations.sees_hellos = True
+            self.observations.sees_tls_hellos = True
             self.observations.changes += 1
 
     def _open(self, direction: Direction, flags: int, place: Place) -> ObservedConnection:

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.values.batches import PacketBlock
 
-FEW = 50
+SAMPLED_PACKETS = 50
 """Packets examined to decide whether a whole capture is encapsulated."""
 _WRAPPERS = {
     "ethertype 0x88be": "ERSPAN",
@@ -34,5 +34,5 @@ def wrappers(reasons: Iterable[str]) -> tuple[str, ...]:
 
 def is_wrapped(block: PacketBlock) -> bool:
     """Whether any of the first packets of a block has an encapsulation that needs tshark."""
-    found = (decode_segment(packet) for packet in islice(block, FEW))
+    found = (decode_segment(packet) for packet in islice(block, SAMPLED_PACKETS))
     return bool(wrappers(reason for reason in found if isinstance(reason, str)))

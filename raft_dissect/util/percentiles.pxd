@@ -3,7 +3,7 @@
 import cython
 
 cdef bint COMPILED
-cdef int _FINE, _EXACT, _FEW
+cdef int _FINE, _EXACT, _MAX_SPARSE_SAMPLES
 cdef long long _MORE
 
 

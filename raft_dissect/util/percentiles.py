@@ -15,7 +15,7 @@ _EXACT = 2 << _FINE
 """Values below this have one bucket each."""
 _MORE = (1 << 63) - 1
 """A sentinel that is greater than any recorded value."""
-_FEW = 1024
+_MAX_SPARSE_SAMPLES = 1024
 """Up to this many samples are counted in a dictionary.
 
 In a large cluster, dense bucket arrays would take most of the memory of each server pair.
@@ -126,7 +126,7 @@ class Histogram:
             only = _bucket(self._lowest)
             if only != bucket:
                 self._few = {only: self.samples}
-        if self._few is not None and self.samples >= _FEW:
+        if self._few is not None and self.samples >= _MAX_SPARSE_SAMPLES:
             self._many = _Counts(bucket)
             for each, count in self._few.items():
                 self._many.add(each, count)

@@ -12,7 +12,7 @@ from raft_dissect.values.members import MemberList
 if TYPE_CHECKING:
     from raft_dissect.values.observations import ObservedConnection
 
-_SHORT = 64
+_MAX_CACHED_LENGTH = 64
 """Maximum length in bytes of a header whose decoding is cached."""
 _decode_once = lru_cache(maxsize=16)(wire.decode_header)
 """A cached header decoder. Servers broadcast identical headers, so most votes and AppendEntries hit the cache."""
@@ -461,7 +461,7 @@ class Message:
         """The decoded header. Messages with identical headers may share this object."""
         if self._decoded is None:
             (type_, version, length, _), header = self.preamble, self.header
-            decode = _decode_once if len(header) <= _SHORT else wire.decode_header
+            decode = _decode_once if len(header) <= _MAX_CACHED_LENGTH else wire.decode_header
             self._decoded = decode(type_, version, header, length, self.layout)
         return self._decoded
 

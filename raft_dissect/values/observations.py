@@ -363,7 +363,7 @@ class Observations:
 
         Packets synthesized from system calls show no ACKs or retransmissions.
         """
-        self.sees_hellos = False
+        self.sees_tls_hellos = False
         """Whether any connection began with a TLS or dqlite handshake."""
         self.sees_aborts = False
         """Whether any TLS handshake was aborted."""

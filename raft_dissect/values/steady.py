@@ -31,7 +31,7 @@ _APPEND_ENTRIES, _APPEND_ENTRIES_RESULT = table.APPEND_ENTRIES, table.APPEND_ENT
 _LASTING = 16
 """Minimum number of consecutive AppendEntries and results for which the fast path pays off."""
 _ROOM = 8 * WORDS
-_SHORT = 64
+_MAX_CACHED_LENGTH = 64
 """Maximum length in bytes of a header whose template is cached."""
 _unpack_words = Struct(f"<{WORDS}Q").unpack
 
@@ -134,7 +134,7 @@ def template(message: Message, variable_fields: frozenset[str]) -> Template | No
     None if a field that must not change has no column in a batch.
     """
     preamble, header = message.preamble, message.header
-    make = _template_once if len(header) <= _SHORT else _template
+    make = _template_once if len(header) <= _MAX_CACHED_LENGTH else _template
     return make(preamble, header, variable_fields)
 
 

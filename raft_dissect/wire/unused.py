@@ -62,7 +62,7 @@ _TEXT = 6
 """Minimum number of consecutive printable characters that count as text."""
 _POINTERS = range(0x5500_0000_0000, 0x8000_0000_0000)
 """The address range in which Linux maps the heap, libraries and stacks of 64-bit programs."""
-_FEW = 16
+_MAX_MASKED_ENTRIES = 16
 """Maximum number of entries for which `unused_mask` computes a mask."""
 
 
@@ -72,7 +72,7 @@ def unused_mask(type_: int, version: int, header_length: int, n_entries: int = 0
 
     Returns -1 (all bits) if the arguments do not determine the mask, or if there are many entries.
     """
-    if type_ == table.INSTALL_SNAPSHOT or n_entries > _FEW:
+    if type_ == table.INSTALL_SNAPSHOT or n_entries > _MAX_MASKED_ENTRIES:
         return -1
     if type_ == table.APPEND_ENTRIES:
         starts = [_ENTRIES + number * table.ENTRY_LENGTH for number in range(n_entries)]

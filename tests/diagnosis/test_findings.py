@@ -31,7 +31,7 @@ from raft_dissect.cluster.facts import (
 )
 from raft_dissect.diagnosis import Finding
 from raft_dissect.diagnosis import diagnose as diagnose_all
-from raft_dissect.diagnosis.causes import folded
+from raft_dissect.diagnosis.causes import nest_effects
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.util.percentiles import Spread
 from raft_dissect.values import Place
@@ -537,7 +537,7 @@ def test_an_effect_is_attributed_to_the_nearer_cause() -> None:
     first = Finding("warning", "partition", "", "", (1, 2), (at(0),), ended=at(10))
     second = first._replace(evidence=(at(12.5),), ended=None)
     leaderless = Finding("warning", "no_leader", "", "", (1,), (at(11),), ended=at(12))
-    assert [len(cause.effects) for cause in folded([first, second, leaderless])] == [1, 0]
+    assert [len(cause.effects) for cause in nest_effects([first, second, leaderless])] == [1, 0]
 
 
 def test_each_finding_names_its_cluster() -> None:
@@ -553,10 +553,10 @@ def test_healthy_clusters_have_only_notes(name: str) -> None:
 
 def test_no_kind_of_finding_explains_itself() -> None:
     def explained(kind: str) -> set[str]:
-        return {kind}.union(*(explained(other) for other in KINDS[kind].explains))
+        return {kind}.union(*(explained(other) for other in KINDS[kind].effects))
 
     for kind in KINDS:
-        assert not any(kind in explained(other) for other in KINDS[kind].explains)
+        assert not any(kind in explained(other) for other in KINDS[kind].effects)
 
 
 def test_health_gives_the_recurring_fault_as_its_reason_and_not_one_that_is_over() -> None:

@@ -87,8 +87,8 @@ def test_a_fault_after_a_long_idle_time_is_reported_without_delay(fault: str, mo
 
 def test_ten_idle_minutes_take_few_polls(monkeypatch: pytest.MonkeyPatch) -> None:
     polls: list[object] = []
-    diagnose = findings.of_cluster
-    monkeypatch.setattr(findings, "of_cluster", lambda *arguments: polls.append(None) or diagnose(*arguments))
+    diagnose = findings.diagnose_cluster
+    monkeypatch.setattr(findings, "diagnose_cluster", lambda *arguments: polls.append(None) or diagnose(*arguments))
     assert len(from_file(encrypted("none", 600))) == 1  # the leader
     assert 4 < len(polls) < 30
 

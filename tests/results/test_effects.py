@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raft_dissect import analyze
-from raft_dissect.diagnosis.causes import flattened, folded
+from raft_dissect.diagnosis.causes import flattened, nest_effects
 from tests.support.build.facts import FINDING, at
 from tests.support.drive.command import run
 from tests.support.paths import PCAPS
@@ -41,7 +41,7 @@ def test_effects_follow_all_root_causes_and_point_to_theirs(options: tuple[str, 
 def test_a_listed_effect_keeps_its_own_severity_advice_and_end() -> None:
     cause = FINDING._replace(kind="server_down", severity="problem", advice="Start it.", ended=None, cluster=1)
     effect = cause._replace(kind="failed_connections", severity="warning", advice="Check its log.", ended=at(50))
-    _, listed = flattened(folded([effect, cause]))
+    _, listed = flattened(nest_effects([effect, cause]))
     assert listed == effect._replace(caused_by=0)
 
 

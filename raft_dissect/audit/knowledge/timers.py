@@ -10,7 +10,7 @@ from raft_dissect.util.percentiles import Histogram
 if TYPE_CHECKING:
     from raft_dissect.audit.step import Step
 
-_FEW = 5
+_MIN_SAMPLES = 5
 """Minimum number of samples for a median."""
 SHORTEST_NS = 1_000_000
 """An AppendEntries that follows another this quickly is not a heartbeat: it was queued, or it is a retry."""
@@ -57,7 +57,7 @@ class _Median:
 
     def now(self) -> int | None:
         samples = self._intervals.samples
-        if samples >= _FEW and samples != self._samples:
+        if samples >= _MIN_SAMPLES and samples != self._samples:
             spread = self._intervals.spread(1.0)
             self._samples, self._median = samples, None if spread is None else round(spread.p50)
         return self._median

@@ -113,7 +113,7 @@ EVEN = Rule(
 )
 _FLAPPING_TIMEOUTS = 60
 _CHANGES = 3
-_MANY = 100
+_MAX_SEPARATE_PERIODS = 100
 """Maximum number of leaderless periods reported with their causes; further ones are merged into one finding."""
 
 
@@ -150,9 +150,9 @@ class AvailabilityRules(Group):
             else:
                 found.append(interval)
         leader_terms = {leadership.last: leadership for leadership in facts.leaders} if found else {}
-        for interval in found[:_MANY]:
+        for interval in found[:_MAX_SEPARATE_PERIODS]:
             self._leaderless(facts, interval, leader_terms.get(interval.first))
-        self._fold_remaining(found[_MANY:])
+        self._fold_remaining(found[_MAX_SEPARATE_PERIODS:])
 
     def _fold_remaining(self, times: Sequence[Leaderless]) -> None:
         """Merge the remaining leaderless periods into one finding with a repeat count."""

@@ -86,8 +86,8 @@ WINDOW = Rule(
 )
 _REJECTIONS = 10
 _RESENT = 5
-_STILL = 5
-_STILL_NS = 5 * SECOND_NS
+_MIN_STALLED_RESULTS = 5
+_MIN_STALL_NS = 5 * SECOND_NS
 _PROMOTION_NS = 100 * 50 * SECOND_NS
 """The catch-up time that dqlite and cowsql allow before a promotion: 100 rounds of 50 seconds."""
 _WINDOW = 32
@@ -409,7 +409,7 @@ class ReplicationRules(Group):
         deposition = self._deposed.get(leader)
         if deposition is None or deposition.led < state.term:
             deposition = self._deposed[leader] = _Deposition(state.term, term, follower, step.place)
-            self.judge.later(lambda: self._stopped(deposition), step.place, GRACE_NS + 2 * _STILL_NS)
+            self.judge.later(lambda: self._stopped(deposition), step.place, GRACE_NS + 2 * _MIN_STALL_NS)
 
     def _check_step_down(self, step: Step, leader: int, term: int) -> None:
         deposition = self._deposed.get(leader)
@@ -418,7 +418,7 @@ class ReplicationRules(Group):
         times, first = deposition.connections.get(step.coverage, (0, step.place))
         if times or len(deposition.connections) < _MAX_CONNECTIONS:
             deposition.connections[step.coverage] = times + 1, first
-        if times + 1 < _STILL or step.place.time_ns - first.time_ns < _STILL_NS:
+        if times + 1 < _MIN_STALLED_RESULTS or step.place.time_ns - first.time_ns < _MIN_STALL_NS:
             return
         deposition.found = True
         self.judge.find(

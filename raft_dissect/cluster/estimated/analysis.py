@@ -10,7 +10,7 @@ from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Leadership, Lea
 from raft_dissect.cluster.leadership.timeouts import DQLITE, from_heartbeat
 from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, RaftLink, topology
 from raft_dissect.cluster.state.conclusions import concluded
-from raft_dissect.cluster.state.quorum import FEW
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.tls.estimates.estimates import heartbeat, leaders
 from raft_dissect.util.addresses import split
 from raft_dissect.values import Endpoint, Place
@@ -58,7 +58,7 @@ class EstimatedAnalysis:
         self.hosts -= {link.sender for link in self._links if link.candidates}
         # Where a leader has enough followers, an upload to yet another host is more likely an image than a snapshot.
         own = (found for port, found in transfers if port in ports and found.leader in hosts)
-        self._transfers = [found for found in own if found.follower in hosts or len(hosts) < FEW]
+        self._transfers = [found for found in own if found.follower in hosts or len(hosts) < USUAL_VOTERS]
         self.hosts |= {str(found.follower) for found in self._transfers}
         if not is_confirmed:  # without Raft traffic, leader discovery requests reveal the other members
             routes = self._observations.all_routes()

@@ -125,7 +125,7 @@ class EstimatedClusters:
             is_rejected = attempt.kind == "rejected" and port.isdecimal()
             if is_rejected and host in observations.routes.get(str(Endpoint(str(attempt.sender), int(port))), ()):
                 found.append((str(attempt.sender), attempt.address, _MANY_ATTEMPTS))
-        for client, address, route in observations.all_routes() if observations.sees_hellos else ():
+        for client, address, route in observations.all_routes() if observations.sees_tls_hellos else ():
             found += [(client, address, len(timeline.intervals())) for timeline in route.timelines("stalled")]
         found += _mutual_aborts(observations)
         for link in () if traffic is None else traffic.links.values():
@@ -147,7 +147,7 @@ def _transfers(observations: Observations, traffic: EncryptedTraffic | None, end
 
 def _mutual_aborts(observations: Observations) -> Iterator[tuple[str, str, int]]:
     """Yield the aborted TLS handshakes between hosts that connect to each other on the same port, as only peers do."""
-    for client, address, route in observations.all_routes() if observations.sees_hellos else ():
+    for client, address, route in observations.all_routes() if observations.sees_tls_hellos else ():
         host, port = split(address)
         if route.aborts and host in observations.routes.get(str(Endpoint(client, int(port))), ()):
             yield client, address, len(route.aborts)

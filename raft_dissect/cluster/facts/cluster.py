@@ -48,15 +48,23 @@ class ClusterFacts(NamedTuple):
     catch_ups: tuple[CatchUp, ...] = ()
     truncations: tuple[Truncation, ...] = ()
     silences: tuple[Silence, ...] = ()
+    """Periods in which a follower did not respond to its leader."""
     paths: tuple[PathFact, ...] = ()
     unreached: tuple[Unreached, ...] = ()
+    """Failed attempts of one server to reach another."""
     absences: tuple[Absence, ...] = ()
+    """Periods in which a server was missing, derived from the failed attempts and the silences."""
     two_hosts: tuple[TwoHosts, ...] = ()
+    """Server ids that two hosts used at the same time."""
     incompatible: tuple[Incompatibility, ...] = ()
+    """Pairs of servers whose releases cannot decode each other's messages."""
     unseen_leaders: tuple[UnseenLeader, ...] = ()
+    """Leaders that are known only from their followers' responses."""
     leader_unknown: tuple[LeaderUnknown, ...] = ()
+    """Periods in which the capture cannot show whether there was a leader; these are not in `leaderless`."""
     address_changes: tuple[AddressChange, ...] = ()
     writes: tuple[Written, ...] = ()
+    """The replicated writes, by table or index."""
     one_way: bool = False
     """Whether the capture lacks the reverse direction of TCP connections, so that reachability is unknown."""
     end: Place | None = None
@@ -70,7 +78,9 @@ class ClusterFacts(NamedTuple):
     """
     link_faults: tuple[LinkFault, ...] = ()
     rosters: tuple[Roster, ...] = ()
+    """Member lists, from responses to clients or from the user."""
     backlogs: tuple[Backlog, ...] = ()
+    """Followers that are still behind at the end of the capture."""
     vantage: ServerName | None = None
     """The server at which the capture was taken; None if it was taken elsewhere, or if that is unknown."""
     sees_tcp: bool = True

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from raft_dissect.values.observations import Connections, EvidenceKind, Observations, ObservedConnection
 
 
-class Gap(NamedTuple):
+class SilentPeriod(NamedTuple):
     """A period without a sign of life."""
 
     since: Place | None
@@ -76,14 +76,14 @@ class LifeSigns:
         intervals = (interval for timeline in self._timelines for interval in timeline.intervals(first_ns))
         return sorted(first for first, _ in intervals if first_ns <= first.time_ns <= last_ns)
 
-    def gap_at(self, time_ns: int) -> Gap | None:
+    def gap_at(self, time_ns: int) -> SilentPeriod | None:
         """Return the gap that contains the moment just after `time_ns`; None if there were signs of life then."""
         until = self.first_from(time_ns + 1)
         if until is not None and until.time_ns == time_ns + 1:
             return None
-        return Gap(self.last_until(time_ns), until)
+        return SilentPeriod(self.last_until(time_ns), until)
 
-    def gaps(self, first_ns: int, last_ns: int) -> Iterator[Gap]:
+    def gaps(self, first_ns: int, last_ns: int) -> Iterator[SilentPeriod]:
         """Yield the gaps that overlap the period from `first_ns` to `last_ns`."""
         time_ns = first_ns
         while time_ns <= min(last_ns, self._end_ns):
@@ -159,7 +159,7 @@ class Evidence:
         self.end = end
         self.is_bulk = is_bulk
         self.sees_tcp = observations.sees_tcp
-        self.sees_hellos = observations.sees_hellos
+        self.sees_tls_hellos = observations.sees_tls_hellos
         self.sees_aborts = observations.sees_aborts
         self.since_ns = observations.since_ns
         self.has_drops = bool(observations.drops.edges)

@@ -29,7 +29,7 @@ MAX_EVENTS = 10_000
 _OF_SEGMENTS = ("retransmissions", "zero_window")
 _MAX_TIMES = 1 << 16
 """Number of recent retransmission times that are retained per path."""
-_LEAST = 16
+_MIN_POLLED_EVENTS = 16
 """Minimum number of events per path that a poll includes, so that a restart loop remains visible."""
 _MAX_FAILURES = 1000
 """Maximum number of (source host, address) pairs whose failed connections are tracked. A port scan creates many."""
@@ -100,7 +100,11 @@ class _Path:
     def version(self) -> object:
         """A value that changes with the path's untimed fact; None if that fact depends on the time of the poll."""
         events = self.events
-        return None if len(events.kept) > _LEAST or self.first is None else (self.first, events.added, len(events.kept))
+        return (
+            None
+            if len(events.kept) > _MIN_POLLED_EVENTS or self.first is None
+            else (self.first, events.added, len(events.kept))
+        )
 
     def seen(self, place: Place) -> None:
         """Record evidence that the path exists."""
@@ -360,7 +364,7 @@ def _fact(
     timed: bool,
 ) -> PathFact:
     parts = [*(path.events for path in paths), *failed]
-    given = [tail_since(part.kept, _last_of, since_ns, _LEAST) for part in parts]
+    given = [tail_since(part.kept, _last_of, since_ns, _MIN_POLLED_EVENTS) for part in parts]
     cut = [some[0].place for path, some in zip(paths, given, strict=False) if len(some) < len(path.events.kept)]
     holes = [path.events.hole for path in paths if path.events.hole is not None]
     events = sorted(chain.from_iterable(given), key=attrgetter("place"))

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.servers.registry import Server
     from raft_dissect.values import Place, Stream
 
-_MOST = 100
+_MAX_HOST_CHANGES = 100
 _IN_FLIGHT_NS = 1_000_000_000
 """Packets from the previous host may still arrive for this long."""
 
@@ -43,7 +43,7 @@ class DuplicateDetector:
         if old is stream:
             return
         if old is not None and old.source.host != stream.source.host:
-            self._found = [*self._found[-_MOST:], _HostChange(sender, old, stream.source.host, place)]
+            self._found = [*self._found[-_MAX_HOST_CHANGES:], _HostChange(sender, old, stream.source.host, place)]
         self._last[sender] = stream
 
     def closed(self, stream: Stream, last: Place) -> None:

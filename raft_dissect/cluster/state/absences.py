@@ -68,7 +68,7 @@ def absences(facts: ClusterFacts, outages: Sequence[Outage], evidence: Evidence,
 def _suspects(facts: ClusterFacts, evidence: Evidence) -> list[ServerName]:
     names = [server.name for server in facts.servers]
     names += [failure.receiver for failure in facts.unreached]
-    if evidence.sees_hellos:
+    if evidence.sees_tls_hellos:
         names += [listener for _, listener, route in evidence.contacts if route.timelines("stalled")]
     old_addresses = old_names(facts)
     return [name for name in dict.fromkeys(names) if name not in old_addresses]

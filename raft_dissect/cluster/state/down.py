@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
-    from raft_dissect.cluster.network.evidence import Evidence, Gap, LifeSigns
+    from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, SilentPeriod
     from raft_dissect.values import Place
 
 _SAME_MOMENT_NS = 10_000_000
@@ -111,7 +111,7 @@ class _Server:
                 yield absence._replace(unwatched=self._unwatched(max(failure.last for failure in inside), ended))
 
     @cached_property
-    def _exits(self) -> dict[Gap, Place]:
+    def _exits(self) -> dict[SilentPeriod, Place]:
         return dict(self.closings())
 
     def _unwatched(self, refusal: Place, ended: Place | None) -> Place | None:
@@ -141,9 +141,9 @@ class _Server:
                 yield Absence(self._name, "down", begun, begun, gap.until, evidence="refused")
 
     @cached_property
-    def _disconnections(self) -> dict[Gap, Place]:
+    def _disconnections(self) -> dict[SilentPeriod, Place]:
         """The periods in which the server had no connection, each with the packet of the disconnect that began it."""
-        found: dict[Gap, Place] = {}
+        found: dict[SilentPeriod, Place] = {}
         until_ns = 0
         for place, _, is_own in self._ends:
             if place.time_ns < until_ns:
@@ -159,16 +159,16 @@ class _Server:
                 until_ns = (gap.until or self._evidence.end).time_ns
         return found
 
-    def _gaps_of(self, failure: Unreached) -> Iterable[Gap]:
+    def _gaps_of(self, failure: Unreached) -> Iterable[SilentPeriod]:
         return self._process.gaps(failure.place.time_ns, failure.last.time_ns)
 
-    def _back(self, gap: Gap, failures: Sequence[Unreached]) -> Place | None:
+    def _back(self, gap: SilentPeriod, failures: Sequence[Unreached]) -> Place | None:
         """Return the packet at which the server was listening again, or at which a new member took over its address."""
         last = max(failures, key=lambda failure: failure.last)
         accepted = self._evidence.at_port(self._name, "accepted").first_from(last.last.time_ns)
         return last.back or min(filter(None, (gap.until, accepted)), default=None)
 
-    def _last_disconnection(self, gap: Gap, refusal: Place) -> Place | None:
+    def _last_disconnection(self, gap: SilentPeriod, refusal: Place) -> Place | None:
         """Return the packet at which the server lost the connections that it had before it refused a new one."""
         earliest_ns = refusal.time_ns - thresholds.RECONNECT_NS
         if gap.since is not None:
@@ -191,7 +191,7 @@ class _Server:
             if self._is_watched(begun, gap):
                 yield Absence(self._name, "down", begun, begun, gap.until, evidence="closed")
 
-    def closings(self) -> Iterator[tuple[Gap, Place]]:
+    def closings(self) -> Iterator[tuple[SilentPeriod, Place]]:
         """Yield each period without connections that an exit began, and the packet of its first disconnect."""
         for gap, place in self._disconnections.items():
             last_ns = min(place.time_ns + thresholds.TOGETHER_NS, (gap.until or self._evidence.end).time_ns)
@@ -206,7 +206,7 @@ class _Server:
                 last_sent = self._raft.last_until(ends[-1][0].time_ns) or ends[0][0]
                 yield gap, next((end for end, _, _ in ends if end >= last_sent), ends[0][0])
 
-    def _was_restarted(self, gap: Gap) -> bool:
+    def _was_restarted(self, gap: SilentPeriod) -> bool:
         server = self._facts.server(self._name)
         if server is None or gap.until is None:
             return False
@@ -214,7 +214,7 @@ class _Server:
         following = server.restarts[number : number + 1]
         return bool(following) and following[0].time_ns - gap.until.time_ns <= thresholds.TOGETHER_NS
 
-    def _exited(self, gap: Gap, ends: Sequence[tuple[Place, str, bool]]) -> bool:
+    def _exited(self, gap: SilentPeriod, ends: Sequence[tuple[Place, str, bool]]) -> bool:
         """Whether this server's exit closed the connections, rather than a peer's exit or a timeout."""
         first = ends[0][0]
         last_sent = self._raft.last_until(first.time_ns)
@@ -243,7 +243,7 @@ class _Server:
         is_prompt = successor.first.time_ns - former.last.time_ns <= thresholds.FOLLOWING_NS
         return former.leader == self._name != successor.leader and former.last.time_ns >= since_ns and is_prompt
 
-    def _left_its_leader(self, begun: Place, gap: Gap) -> bool:
+    def _left_its_leader(self, begun: Place, gap: SilentPeriod) -> bool:
         """Whether the server stayed disconnected from a stable leader, although leaders reconnect within a second."""
         leader, until = self._facts.leader_at(begun), gap.until
         if leader is None or until is None or leader.leader == self._name:
@@ -262,12 +262,12 @@ class _Server:
         ends = (end for link in links for end in link.connections.ended(*moment))
         return any(abs(end.place.time_ns - place.time_ns) <= _SAME_MOMENT_NS for end in ends)
 
-    def _is_behind_proxy(self, since: Place, gap: Gap) -> bool:
+    def _is_behind_proxy(self, since: Place, gap: SilentPeriod) -> bool:
         """Whether connections to the server were accepted and closed at once, as by a proxy whose backend is down."""
         brief = self._evidence.at_port(self._name, "brief")
         return len(brief.starts(since.time_ns, (gap.until or self._evidence.end).time_ns)) >= thresholds.MIN_REFUSALS
 
-    def _has_open_connection(self, place: Place, gap: Gap) -> bool:
+    def _has_open_connection(self, place: Place, gap: SilentPeriod) -> bool:
         """Whether a Raft connection that the server had just used stayed open when the others ended."""
         recent_ns = place.time_ns - thresholds.FOLLOWING_NS
         return any(
@@ -277,7 +277,7 @@ class _Server:
             for connection in link.connections.open
         )
 
-    def _is_watched(self, begun: Place, gap: Gap) -> bool:
+    def _is_watched(self, begun: Place, gap: SilentPeriod) -> bool:
         """Whether the capture shows or would show a restart. A restarted server may contact no captured host."""
         if gap.until is not None:
             return True
@@ -297,8 +297,10 @@ class _Server:
         )
 
 
-def _by_gap(failures: Iterable[Unreached], gaps_of: Callable[[Unreached], Iterable[Gap]]) -> dict[Gap, list[Unreached]]:
-    found: dict[Gap, list[Unreached]] = {}
+def _by_gap(
+    failures: Iterable[Unreached], gaps_of: Callable[[Unreached], Iterable[SilentPeriod]]
+) -> dict[SilentPeriod, list[Unreached]]:
+    found: dict[SilentPeriod, list[Unreached]] = {}
     for failure in failures:
         for gap in gaps_of(failure):
             found.setdefault(gap, []).append(failure)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import Absence
-from raft_dissect.cluster.state.quorum import FEW
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -101,7 +101,7 @@ def _is_of_members(failure: HandshakeFailure, facts: ClusterFacts, evidence: Evi
         return facts.server(client) is not None
     # A follower sees no other follower, but only members present a client certificate to it.
     is_presented = all(not found.abort.by_client and found.abort.has_certificate for found in failure.handshakes)
-    if is_presented and len(facts.servers) < FEW:
+    if is_presented and len(facts.servers) < USUAL_VOTERS:
         return True
     voters = facts.rosters[-1].voters if facts.rosters else ()
     return client == leader or (server == leader and client in voters)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from raft_dissect.cluster.state.quorum import FEW, quorum
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
 from raft_dissect.cluster.thresholds import CAMPAIGN_NS, FOLLOWING_NS, JUST_NOW_NS
 from raft_dissect.values import Place
 
@@ -30,7 +30,7 @@ class Health(NamedTuple):
     members: Quorum
 
 
-def health(facts: ClusterFacts, least: int = FEW) -> Health:
+def health(facts: ClusterFacts, least: int = USUAL_VOTERS) -> Health:
     """Return the health of a cluster at the end of the period that its facts cover.
 
     Without a known configuration, a capture that shows fewer than `least` servers is assumed to be incomplete.
@@ -46,7 +46,9 @@ def health(facts: ClusterFacts, least: int = FEW) -> Health:
         return _led(facts, leader, members, least)
     nobody = any(gap.ended_by == "capture_end" for gap in facts.leaderless)
     # If the user states that there are no other servers, that overrides the limits of the capture.
-    is_complete = facts.confirmed and not members.is_known and members.declared_complete and len(members.voters) < FEW
+    is_complete = (
+        facts.confirmed and not members.is_known and members.declared_complete and len(members.voters) < USUAL_VOTERS
+    )
     nobody = nobody or bool(facts.leader_unknown and is_complete and members.lacking)
     absent = {absence.server for absence in members.missing}
     recently = Place(end.time_ns - CAMPAIGN_NS, 0)

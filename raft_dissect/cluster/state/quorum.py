@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName
     from raft_dissect.values import Place
 
-FEW = 3
+USUAL_VOTERS = 3
 """dqlite makes every member a voter in clusters up to this size."""
 _PAIR = 2
 
@@ -85,7 +85,7 @@ def quorum(facts: ClusterFacts, first: Place, last: Place | None = None) -> Quor
         if absence.server in voters and is_current and absence.overlaps(first, last or first):
             missing[absence.server] = absence
     asked = {name for election in facts.elections for name in (election.candidate, *election.requests)}
-    all_vote = roles is not None or len(voters) <= FEW or asked.issuperset(voters)
+    all_vote = roles is not None or len(voters) <= USUAL_VOTERS or asked.issuperset(voters)
     return Quorum(voters, roles is not None, all_vote, tuple(missing.values()), others)
 
 

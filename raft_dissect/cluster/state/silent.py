@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raft_dissect.cluster.facts import AbsenceKind, ClusterFacts, ServerFact, ServerName
-    from raft_dissect.cluster.network.evidence import Evidence, Gap, LifeSigns
+    from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, SilentPeriod
 
 
 def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> list[Absence]:
@@ -105,7 +105,7 @@ class _Server:
         unattributed = self._evidence.from_second_addresses().sustained_from(absence.begun.time_ns, thresholds.HUNG_NS)
         if unattributed and self._raft.last_until(self._end.time_ns) is None:
             return True
-        if absence.kind != "hung" or self._facts.estimated or not self._evidence.sees_hellos:
+        if absence.kind != "hung" or self._facts.estimated or not self._evidence.sees_tls_hellos:
             return False
         since_ns = absence.begun.time_ns + thresholds.TOGETHER_NS
         steady = self._evidence.requests_from(self._name).sustained_from(since_ns, thresholds.FOLLOWING_NS // 2)
@@ -147,7 +147,7 @@ class _Server:
             elif idle is not None and (asked := self._unanswered_client(idle)):
                 yield self._absence(asked, first, idle.until)
 
-    def _unanswered_client(self, idle: Gap) -> Place | None:
+    def _unanswered_client(self, idle: SilentPeriod) -> Place | None:
         asked = self._unanswered(self._evidence.at_port(self._name, "sent"), idle)
         until_ns = (idle.until or self._end).time_ns
         return asked if asked is not None and until_ns - asked.time_ns >= thresholds.UNANSWERED_NS else None
@@ -160,11 +160,11 @@ class _Server:
             for end in link.connections.ended(last.time_ns, last.time_ns + thresholds.HUNG_NS)
         )
 
-    def _was_replaced(self, last: Place, idle: Gap | None) -> bool:
+    def _was_replaced(self, last: Place, idle: SilentPeriod | None) -> bool:
         is_idle = idle is not None and (idle.until or self._end).time_ns - last.time_ns >= thresholds.CAMPAIGN_NS
         return is_idle or any(gap.first == last and gap.ended_by != "capture_end" for gap in self._facts.leaderless)
 
-    def _returned(self, gap: Gap, idle: Gap | None) -> Place | None:
+    def _returned(self, gap: SilentPeriod, idle: SilentPeriod | None) -> Place | None:
         """Return the packet at which a former leader recovered.
 
         A capture at a follower shows the recovery only when the former leader serves a client again.
@@ -179,7 +179,7 @@ class _Server:
             else (idle.until)
         )
 
-    def _unanswered(self, requests: LifeSigns, gap: Gap) -> Place | None:
+    def _unanswered(self, requests: LifeSigns, gap: SilentPeriod) -> Place | None:
         """Return the first request in a gap, if the server left it unanswered for too long."""
         since_ns = self._evidence.since_ns if gap.since is None else gap.since.time_ns + thresholds.NEW_REQUEST_NS
         wait_ns = thresholds.UNANSWERED_NS if gap.until is None else thresholds.UNANSWERED_NS // 2
@@ -224,7 +224,7 @@ class _Server:
         leaders = {leader.leader for leader in self._facts.leaders if leader.seconds >= 1 and leader.last >= since}
         return any(self._evidence.raft_from(leader, self._name).first_from(since.time_ns) for leader in leaders)
 
-    def _unanswered_raft(self, gap: Gap) -> Place | None:
+    def _unanswered_raft(self, gap: SilentPeriod) -> Place | None:
         evidence, name = self._evidence, self._name
         senders = {link.sender for link in evidence.links(name) if link.receiver == name}
         # A response needs a connection of its own, which a firewall at the sender blocks.
@@ -244,7 +244,7 @@ class _Server:
         since_ns = max(first.time_ns - thresholds.TOGETHER_NS, gap.since.time_ns + 1 if gap.since else 0)
         return None if evidence.requests_from(name).first_from(since_ns) else first
 
-    def _repeated(self, requests: LifeSigns, gap: Gap) -> Place | None:
+    def _repeated(self, requests: LifeSigns, gap: SilentPeriod) -> Place | None:
         """Return the first unanswered request if another followed. A lone request may have been ignored as stale."""
         first = self._unanswered(requests, gap)
         return first if first is not None and requests.first_from(first.time_ns + thresholds.NEW_REQUEST_NS) else None
@@ -270,7 +270,7 @@ class _Server:
         is_anonymous = other.known_by is None and other.first_seen is not None and other.name != self._name
         return is_anonymous and other.host in hosts
 
-    def _unanswered_handshake(self, gap: Gap) -> Place | None:
+    def _unanswered_handshake(self, gap: SilentPeriod) -> Place | None:
         since_ns = self._evidence.since_ns if gap.since is None else gap.since.time_ns + 1
         stalled = self._evidence.at_port(self._name, "stalled")
         return stalled.within(since_ns, self._end.time_ns - thresholds.HANDSHAKE_NS)

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     )
     from raft_dissect.cluster.network.unread import Unread
 
-_FEW = 2
+_PAIR = 2
 """In a cluster of up to this many servers, a capture at any server contains all traffic."""
 
 _LEADER_TRUSTED_NS = 6_000_000_000
@@ -49,15 +49,15 @@ class Visibility:
         self._unseen = Spans((leader.first.time_ns, leader.last.time_ns) for leader in unseen)
         self._timeout_ns = round(election_timeout * 1e9)
         self._senders = {flow.sender for flow in traffic}
-        self._places = ends_of_all((*traffic, *paths)) if len(servers) > _FEW else set()
+        self._places = ends_of_all((*traffic, *paths)) if len(servers) > _PAIR else set()
         self._others = len(servers) // 2
         """The number of other servers that form a majority with the capturing server."""
-        self.depends = len(self._senders) < _FEW, unseen, self._places, self._timeout_ns, self._others, *unread
+        self.depends = len(self._senders) < _PAIR, unseen, self._places, self._timeout_ns, self._others, *unread
         """Cache key: the inputs of `cause` other than elections and leaders."""
 
     def cause(self, gap: Leaderless) -> LeaderUnknownCause | None:
         """Return the reason why a leader's traffic may be missing in a period; None if any leader would be visible."""
-        if len(self._senders) < _FEW:
+        if len(self._senders) < _PAIR:
             return "one_sender"
         if self._unread and self._is_unread(gap):
             return "unreadable"

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from raft_dissect.live.screen.picture import ClusterPicture, Ends, IncomingMessage, Picture, ServerRow
     from raft_dissect.report.times import Clock
 
-_LATE = 1.0
+_MIN_LAG_SECONDS = 1.0
 """The analysis lag is shown once it reaches this many seconds."""
 _MAX_LINES = 2
 """Maximum number of lines of one notice."""
@@ -237,7 +237,7 @@ def problems(picture: Picture, cluster: ClusterPicture | None) -> str:
         for other in picture.clusters
         if other != cluster and other.condition is not None and other.condition.state == "no_leader"
     ]
-    if picture.late_seconds >= _LATE:
+    if picture.late_seconds >= _MIN_LAG_SECONDS:
         parts.append(f"the analysis is {duration(picture.late_seconds)} behind")
     dropped = [source for source in picture.sources if source.dropped]
     if dropped:

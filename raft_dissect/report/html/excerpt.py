@@ -31,7 +31,7 @@ _AFTER = 140
 _AFTER_NS = 2_000_000_000
 _AGAIN_NS = 500_000_000
 """A new excerpt starts if this much time has passed since the previous trigger."""
-_FEW = 30
+_MIN_MESSAGES = 30
 """An excerpt with fewer messages than this is extended with adjacent excerpts."""
 _PLACES = 4
 """Maximum number of excerpts per type of trigger."""
@@ -196,7 +196,7 @@ class HighlightCollector:
         """Extend an excerpt with the excerpts that directly continue it, until it has enough messages."""
         kept = list(self._excerpts[number])
         for excerpt, shared in zip(self._excerpts[number + 1 :], self._shared[number + 1 :], strict=True):
-            if shared is None or len(sightings) >= _FEW:
+            if shared is None or len(sightings) >= _MIN_MESSAGES:
                 break
             kept += excerpt[shared:]
             sightings = _sightings(kept, identities, of)

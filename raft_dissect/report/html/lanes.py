@@ -7,7 +7,7 @@ from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-from raft_dissect.diagnosis.kinds import lasts
+from raft_dissect.diagnosis.kinds import is_ongoing
 from raft_dissect.events.kinds import Restart
 from raft_dissect.report.formatters import link_fault
 from raft_dissect.report.html.presence import merge_intervals
@@ -307,7 +307,7 @@ def finding_stretches(findings: Sequence[Finding], context: Context, last_ns: in
     for finding in findings:
         if finding.evidence and finding.severity != "note":
             first = min(finding.evidence)
-            until_ns = last_ns if lasts(finding) else (finding.ended or max(finding.evidence)).time_ns
+            until_ns = last_ns if is_ongoing(finding) else (finding.ended or max(finding.evidence)).time_ns
             found.append(
                 Stretch(first.time_ns, max(until_ns, first.time_ns), finding, first, partial(_finding, context))
             )

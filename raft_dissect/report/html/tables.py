@@ -24,7 +24,7 @@ _MAX_ROWS = 300
 """Maximum rows per table; the JSON report has all."""
 _MAX_NOTES = 100
 """Maximum notes per table."""
-_LONG = 12
+_MAX_UNSCROLLED_ROWS = 12
 """Tables with more rows than this get their own scroll area."""
 _TIMES = ("time", "first seen", "last seen")
 """Titles of columns that hold times of day."""
@@ -59,7 +59,7 @@ def table(titles: Sequence[str], rows: Sequence[_Row], caption: str) -> Element:
             append(cells, [element(tag, content, scope=scope, class_=kind)])
         append(body, [cells])
     made = element("table", element("caption", caption, class_="hidden"), element("thead", head), body)
-    if len(rows) <= _LONG:
+    if len(rows) <= _MAX_UNSCROLLED_ROWS:
         return element("div", made, class_="scroll")
     # tabindex makes the scroll area accessible by keyboard.
     return element("div", made, class_="scroll long", tabindex=0, role="region", aria_label=caption)

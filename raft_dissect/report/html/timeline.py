@@ -43,7 +43,7 @@ _MAX_LINKS = 16
 """If there are more arrows between lanes than this, none is drawn, because they would hide the lanes."""
 _MAX_MARK_GROUPS = 26
 """Maximum number of marks per row. Above this limit, marks are grouped."""
-_MANY = 20
+_STORM_ROUNDS = 20
 """The number of adjacent rounds from one candidate at which they are drawn as an election storm."""
 _TERM_APART = 4
 _MAX_TERMS = 60
@@ -327,7 +327,7 @@ class Timeline:
             title = element("title", self._context.described(text, first.place))
             left, width = bar.left, bar.right - bar.left
             # A server remains candidate between a few retries. In a storm, others lead in between.
-            lasts = kind == "seen" or (kind == "candidate" and len(bar.stretches) < _MANY)
+            lasts = kind == "seen" or (kind == "candidate" and len(bar.stretches) < _STORM_ROUNDS)
             share = None if lasts else self._share(bar)
             rx = min(2, width / 2)
             parts = [element("rect", x=left, y=y, width=width, height=height, rx=rx, fill_opacity=share, class_=kind)]

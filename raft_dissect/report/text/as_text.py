@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.kinds import explain_command, lasts
+from raft_dissect.diagnosis.kinds import explain_command, is_ongoing
 from raft_dissect.report.names import names_in
 from raft_dissect.report.sections import ESTIMATED, SEALED, SECTIONS
 from raft_dissect.report.text.page import Page
@@ -146,7 +146,7 @@ def _headline(finding: Finding, page: Page, clusters: int) -> str:
 
 def _finding(finding: Finding, page: Page, clusters: int, *, with_effects: bool) -> Iterator[str]:
     yield from _statement(finding, page, clusters, page.width)
-    when = filter(None, (_evidence(finding.evidence, page), "ongoing" * lasts(finding)))
+    when = filter(None, (_evidence(finding.evidence, page), "ongoing" * is_ongoing(finding)))
     notes = [page.shortened(finding.advice, finding.servers), "; ".join(when)]
     if with_effects:
         notes += [

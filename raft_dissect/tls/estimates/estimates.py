@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _MIN_INTERVALS = 10
-_SAME = 1.15
+_INTERVAL_TOLERANCE = 1.15
 """Intervals within this factor count as equal."""
 _MIN_COVER = 0.4
 """An interval counts as the heartbeat interval only if it covers at least this fraction of the leader's time."""
@@ -90,7 +90,7 @@ def heartbeat(links: Iterable[EncryptedLink]) -> tuple[int | None, int]:
     best, total, begin, end, low = 0, 0, 0, 0, 0
     for high, interval in enumerate(intervals, 1):
         total += interval
-        while intervals[low] * _SAME < interval:
+        while intervals[low] * _INTERVAL_TOLERANCE < interval:
             total -= intervals[low]
             low += 1
         if total > best and high - low >= _MIN_INTERVALS:

@@ -43,7 +43,7 @@ def change(term: int, roles: Mapping[int, int], moved: Mapping[int, str] | None 
 
 
 def command(term: int, size: int = 8) -> EntryData:
-    """An entry with data of a client."""
+    """A command entry of `size` bytes."""
     return term, table.COMMAND, bytes(size)
 
 
