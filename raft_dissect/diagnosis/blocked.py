@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.thresholds import LARGE_SEGMENT
 from raft_dissect.diagnosis.findings import Effect, Finding
@@ -73,9 +73,18 @@ def _concurrent(faults: Sequence[LinkFault], facts: ClusterFacts) -> Iterator[li
         yield together
 
 
-def _span(facts: ClusterFacts, begun: Place, ended: Place | None) -> str:
-    time = duration(seconds_between(begun, ended or facts.end or begun))
-    return f"for {time}" if ended else f"for the last {time}"
+class _Span(NamedTuple):
+    """The duration of a fault, as in "for 3 s"."""
+
+    text: str
+    is_ongoing: bool
+
+    def verb(self, past: str, perfect: str) -> str:
+        return perfect if self.is_ongoing else past
+
+
+def _span(facts: ClusterFacts, begun: Place, ended: Place | None) -> _Span:
+    return _Span(f"for {duration(seconds_between(begun, ended or facts.end or begun))}", ended is None)
 
 
 def _impact(facts: ClusterFacts, names: Iterable[ServerName], ended: Place | None) -> str:
@@ -92,11 +101,12 @@ def _partition(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
     sides = sorted(_sides(names, pairs), key=len)
     between = f"{servers(sides[0])} and {servers(sides[1])}" if len(sides) == 2 else f"some of {servers(names)}"
     ordered = tuple(name for side in sides for name in side)
+    span = _span(facts, faults[0].place, ended)
     return Finding(
         severity="warning",
         kind="partition",
-        text=f"Network partition: no traffic was delivered between {between} {_span(facts, faults[0].place, ended)}, "
-        f"although the hosts were up.{_impact(facts, ordered, ended)}",
+        text=f"Network partition: no traffic {span.verb('was', 'has been')} delivered between {between} {span.text}, "
+        f"although the hosts {span.verb('were', 'are')} up.{_impact(facts, ordered, ended)}",
         advice=NETWORK_BETWEEN,
         servers=ordered,
         evidence=tuple(dict.fromkeys(fault.place for fault in faults))[:10],
@@ -158,39 +168,44 @@ def _open_the_port(faults: Sequence[LinkFault]) -> str:
     return f"Open the port of {server(faults[0].receiver)} in the firewall on its host, or on the path to it."
 
 
-def _rejected(faults: Sequence[LinkFault], link: str, span: str) -> tuple[str, str, str]:
+def _rejected(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, str, str]:
     errors = counted(sum(fault.times for fault in faults), "ICMP error")
     sender = f" from {faults[0].by}" if faults[0].by else ""
-    return "firewall", f"A firewall rejected traffic {link} {span} ({errors}{sender}).", _open_the_port(faults)
-
-
-def _filtered(faults: Sequence[LinkFault], link: str, span: str) -> tuple[str, str, str]:
-    text = f"Connection attempts {link} got no response {span}, although its host was up: a firewall drops them."
+    text = f"A firewall {span.verb('rejected', 'has rejected')} traffic {link} {span.text} ({errors}{sender})."
     return "firewall", text, _open_the_port(faults)
 
 
-def _mtu(faults: Sequence[LinkFault], link: str, span: str) -> tuple[str, str, str]:
+def _filtered(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, str, str]:
+    text = (
+        f"Connection attempts {link} {span.verb('got', 'have had')} no response {span.text}, although its host "
+        f"{span.verb('was', 'is')} up: a firewall {span.verb('dropped', 'drops')} them."
+    )
+    return "firewall", text, _open_the_port(faults)
+
+
+def _mtu(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, str, str]:
     segments = f"segments of {size(faults[0].size)}" if faults[0].size else "some segments"
     return (
         "large_packets_lost",
-        f"Large packets {link} were lost {span}: {segments} were never acknowledged, while smaller ones arrived.",
+        f"Large packets {link} {span.verb('were', 'have been')} lost {span.text}: {segments} were never "
+        "acknowledged, while smaller ones arrived.",
         "Check the MTU of the path (VPN, VXLAN, bridge, jumbo frames). `ping -M do -s 1472 HOST` on "
         f"{server(faults[0].sender)} shows whether full-sized packets pass.",
     )
 
 
-def _blocked(faults: Sequence[LinkFault], link: str, span: str) -> tuple[str, str, str]:
-    fault = faults[0]
+def _blocked(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, str, str]:
+    fault, unacknowledged = faults[0], f"{span.verb('were not', 'have not been')} acknowledged {span.text}"
     if all((fault.size or 0) >= LARGE_SEGMENT for fault in faults):
         return (
             "server_unresponsive",
-            f"Segments {link} were not acknowledged {span}, although its host kept sending. All of them were large, "
+            f"Segments {link} {unacknowledged}, although its host kept sending. All of them were large, "
             "so a firewall and an MTU problem look the same.",
             f"Check the firewall at {server(fault.receiver)}, and the MTU of the path with `ping -M do -s 1472 HOST`.",
         )
     return (
         "lost_one_way",
-        f"Packets {link} were not acknowledged {span}, although the other direction worked.",
+        f"Packets {link} {unacknowledged}, although the other direction {span.verb('worked', 'works')}.",
         f"Check for a firewall at {server(fault.receiver)}, or on the path, that drops traffic from "
         f"{server(fault.sender)}.",
     )

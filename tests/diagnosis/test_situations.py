@@ -20,10 +20,10 @@ if TYPE_CHECKING:
     from raft_dissect import Report
 
 EXPECTED_TEXT = {
-    "firewall-one-way": ("lost_one_way", "from server 10.77.0.2 to server 1", "other direction worked"),
-    "cut-one-way": ("lost_one_way", "from server 10.77.0.1 to server 2", "for the last", "other direction worked"),
+    "firewall-one-way": ("lost_one_way", "from server 10.77.0.2 to server 1", "other direction works"),
+    "cut-one-way": ("lost_one_way", "from server 10.77.0.1 to server 2", "have not been", "other direction works"),
     "old-backup": ("lost_entries", "Server 2", "without 64 entries"),
-    "firewall-reject": ("firewall", "to server 2", "A firewall rejected", "ICMP errors from 10.77.0.2"),
+    "firewall-reject": ("firewall", "to server 2", "A firewall has rejected", "ICMP errors from 10.77.0.2"),
     "unplugged-same-network": ("server_gone", "10.77.0.2", "acknowledges nothing", "ARP", "loses quorum"),
     "unplugged-other-network": (
         "server_gone",

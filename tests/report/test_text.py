@@ -77,7 +77,13 @@ def test_findings_come_first_with_advice_and_frames() -> None:
 
 
 def test_a_report_without_findings_says_so_in_one_line() -> None:
-    assert text()[2] == "No problems found in the capture."
+    assert "No problems found in the capture." in run("report", str(SITUATIONS / "tls-joined-late.pcap")).lines
+
+
+def test_a_report_without_findings_is_no_all_clear_if_the_leader_is_unknown() -> None:
+    status, _, verdict = text()[:3]
+    assert status.startswith("Leader unknown")
+    assert verdict == "No problems found, but the capture does not show that the cluster is healthy."
 
 
 def test_the_first_line_has_the_leader_and_the_fault_tolerance() -> None:

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.diagnosis.findings import Finding
     from raft_dissect.report.times import Clock
+    from raft_dissect.results.condition import Condition
     from raft_dissect.results.model import CaptureFacts, Report
     from raft_dissect.values import Place
 
@@ -35,6 +36,7 @@ _MAX_EVIDENCE = 6
 """Maximum number of frames listed per finding."""
 _INDENT = " " * len("  problem  ")
 _CONTINUED = " ..."
+_INCONCLUSIVE = "No problems found, but the capture does not show that the cluster is healthy."
 
 
 def report_text(
@@ -55,11 +57,16 @@ def report_text(
     """
     whole = whole or report
     page = Page(clock, style, names_in(whole.all_clusters, given), width, len(report.capture.files) > 1)
-    yield from _status(whole, ports, page)
+    states = conditions(whole, ports)
+    yield from _status(whole, states, page)
     notes = [finding for finding in report.root_causes if finding.kind == "begun_midway"]
     findings = [finding for finding in report.root_causes if finding not in notes]
-    if report.all_clusters or findings:
+    if findings:
         yield from _findings(findings, page, len(report.all_clusters), None if full else _FIRST_SCREEN)
+        yield ""
+    elif report.all_clusters:
+        is_unknown = any(condition.state == "unknown" for condition in states)
+        yield from wrapped(_INCONCLUSIVE if is_unknown else "No problems found in the capture.", width, "", "  ")
         yield ""
     first, *others = _capture(report.capture, clock, is_brief=not full and bool(report.all_clusters))
     yield from wrapped(first, width, "")
@@ -75,9 +82,9 @@ def report_text(
         yield "--full shows the estimated leaders, missing servers and link faults."
 
 
-def _status(report: Report, ports: Collection[int], page: Page) -> Iterator[str]:
+def _status(report: Report, states: Sequence[Condition], page: Page) -> Iterator[str]:
     clusters = report.all_clusters
-    for number, (facts, condition) in enumerate(zip(clusters, conditions(report, ports), strict=False), 1):
+    for number, (facts, condition) in enumerate(zip(clusters, states, strict=False), 1):
         label = f"Cluster {number}: " if len(clusters) > 1 else ""
         yield from wrapped(label + status(facts, condition, page), page.width, "", "  ")
     if clusters:
@@ -106,9 +113,6 @@ def _section(title: str, lines: Sequence[str], page: Page) -> Iterator[str]:
 
 def _findings(findings: Sequence[Finding], page: Page, clusters: int, room: int | None) -> Iterator[str]:
     """Yield the findings in at most `room` lines. Effects are dropped first; then findings are cut to one line."""
-    if not findings:
-        yield "No problems found in the capture."
-        return
     yield page.style.paint("Findings", "bold")
     listed = findings[:_MAX_FINDINGS]
     detailed = (line for finding in listed for line in _finding(finding, page, clusters, with_effects=True))
