@@ -126,7 +126,7 @@ def _single(facts: ClusterFacts, interval: Leaderless) -> Finding:
         why.advice,
         tuple(dict.fromkeys((*leaders, *why.servers))),
         tuple(place for place in (interval.first, interval.last) if place.frame),
-        ended=None if after is None else interval.last,
+        ended=None if interval.ended_by == "capture_end" else interval.last,
     )
 
 

@@ -34,7 +34,7 @@ from raft_dissect.diagnosis import diagnose as diagnose_all
 from raft_dissect.diagnosis.causes import nest_effects
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.util.percentiles import Spread
-from raft_dissect.values import Place
+from raft_dissect.values import CaptureProblem, Place
 from raft_dissect.wire import table
 from tests.support.build.absences import facts as with_packets
 from tests.support.build.absences import refused, without_server_2
@@ -564,3 +564,16 @@ def test_health_gives_the_recurring_fault_as_its_reason_and_not_one_that_is_over
     line = run("health", "s2-cowsql-0.22.1.pcap").out
     assert "leadership changed 3 times" in line
     assert "no leader for" not in line
+
+
+def test_a_leaderless_period_ends_although_packets_were_dropped_just_before_the_new_leader() -> None:
+    """Leader 1 is killed at once. Server 2 requests votes every second, and leads from 20 s."""
+    script = Script().append(1, 2, 2, (1, 1)).append(1, 3, 2, (1, 1)).result(2, 1, 2, 1).result(3, 1, 2, 1).kill(1)
+    for term in range(3, 20):
+        script.at(1000 * term).ask(2, 3, term).vote(3, 2, term, term == 19)
+    last = script.packets()[-1]
+    script.at(20_000).append(2, 3, 19, (1, 1)).result(3, 2, 19, 1)
+    items = script.packets()
+    drop = CaptureProblem("dropped", 0, last.frame, 0, "dropped", 9, last.time_ns)
+    findings = analyze([*items[: last.frame], drop, *items[last.frame :]]).findings
+    assert [finding.ended is not None for finding in findings if finding.kind == "no_leader"] == [True]
