@@ -34,9 +34,9 @@ TOPICS: dict[str, Topic] = {
                 {
                     "LXD (snap)": "`sudo snap logs -n=all lxd.daemon`",
                     "Incus": "`/var/log/incus/incusd.log`",
-                    "MicroK8s": "`journalctl -u snap.microk8s.daemon-k8s-dqlite`",
+                    "MicroK8s": "`sudo journalctl -u snap.microk8s.daemon-k8s-dqlite`",
                     "Canonical Kubernetes": "`sudo snap logs -n=all k8s`",
-                    "MicroCeph": "`journalctl -u snap.microceph.daemon`",
+                    "MicroCeph": "`sudo journalctl -u snap.microceph.daemon`",
                     "Juju": "the files in `/var/log/juju` on the controller",
                     "dqlite": "start the application with `LIBDQLITE_TRACE=1` for a full trace",
                 },
@@ -60,10 +60,11 @@ TOPICS: dict[str, Topic] = {
                     "with several (https://canonical.com/lxd/docs/latest/howto/cluster_recover/)",
                     "Incus": "`sudo incus admin cluster recover-from-quorum-loss` "
                     "(https://linuxcontainers.org/incus/docs/main/howto/cluster_recover/)",
-                    "MicroK8s": "remove the lost nodes from `cluster.yaml`, and apply it with `.reconfigure` in its "
-                    "`dqlite` shell (https://microk8s.io/docs/restore-quorum)",
-                    "Canonical Kubernetes": "`sudo /snap/k8s/current/bin/k8sd cluster-recover`, with the options "
-                    "from its guide to quorum loss",
+                    "MicroK8s": "remove the lost nodes from `cluster.yaml`, and apply it with "
+                    "`.reconfigure DIR DIR/cluster.yaml` in its `dqlite` shell, where `DIR` is the data directory "
+                    "(https://microk8s.io/docs/restore-quorum)",
+                    "Canonical Kubernetes": 'follow "How to recover a cluster after quorum loss", because the steps '
+                    "depend on the release and the datastore (https://documentation.ubuntu.com/canonical-kubernetes/)",
                     "dqlite": "`dqlite_node_recover_ext()`, or `ReconfigureMembershipExt()` in Go",
                 },
             ),
@@ -320,8 +321,10 @@ TOPICS: dict[str, Topic] = {
                 {
                     "LXD": "`lxc cluster remove --force NAME`",
                     "Incus": "`incus cluster remove --force NAME`",
-                    "MicroK8s": "`microk8s remove-node IP --force`",
-                    "MicroCeph": "`sudo microceph cluster remove --force NAME`",
+                    "MicroK8s": "`microk8s remove-node IP --force`. If Kubernetes does not list the node, this removes "
+                    "it from dqlite but exits with code 1",
+                    "MicroCeph": 'force the removal as described under "cluster" in "MicroCeph CLI Commands" '
+                    "(https://canonical.com/ceph/docs/latest/snap/reference/commands/cluster/)",
                     "go-dqlite": "`.remove ADDRESS` in the `dqlite` shell",
                 },
             ),
