@@ -24,6 +24,7 @@ _UNIT = """\
 [Unit]
 Description=Flight recorder for the Raft traffic of dqlite
 After=network.target
+RequiresMountsFor={mounted}
 StartLimitIntervalSec=0
 
 [Service]
@@ -77,6 +78,7 @@ def unit_text(command: Sequence[str], folder: str, user: str) -> str:
         user=_argument(user),
         folder=_argument(folder),
         own=" ".join(_argument(str(path)) for path in (directory.ring, directory.incidents, directory.pending)),
+        mounted=_quoted(folder),
         writable=_quoted(f"-{folder}"),
         command=" ".join(map(_argument, command)),
         capabilities=" ".join(CAPABILITIES),
