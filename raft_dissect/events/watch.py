@@ -221,6 +221,8 @@ class Watch:
             is_due = now_ns >= self._diagnosis_ns(state) or now_ns - self._forgot_ns >= _FORGET_NS
             facts = analysis.facts(now_ns) if is_due or is_last else None
             if facts is not None:
+                if not state.diagnosed_ns:
+                    findings = state.findings = self.estimated.hand_over(facts) or findings
                 state.is_diagnosed, state.diagnosed_ns = True, now_ns
                 yield from findings.poll(facts, analysis.evidence(now_ns), number, is_last=is_last)
 
