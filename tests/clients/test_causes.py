@@ -78,7 +78,7 @@ def test_a_locked_database_names_the_lock_holder(tmp_path: Path) -> None:
     line = run("sql", str(path)).lines[-1]
     assert "database is locked possibly by 10.0.0.8:40000 for 171 ms (tx 1, UPDATE t SET v = ?): INSERT" in line
     narrow = run_on_terminal("sql", str(path), columns=80).lines[-1]
-    assert "possibly by ~.0.8:40000 for" in narrow
+    assert "possibly by *.0.8:40000 for" in narrow
     top = " ".join(run("sql", "--top", str(path)).out.split())
     assert (
         "1 statement found the database locked, possibly by 10.0.0.8:40000, which still held the lock at the end" in top

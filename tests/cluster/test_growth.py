@@ -11,7 +11,7 @@ from raft_dissect import Dissection, analyze
 from raft_dissect.cluster.facts import Transfer, Truncation
 from raft_dissect.commands.message_filter import Printer
 from raft_dissect.diagnosis import diagnose
-from raft_dissect.diagnosis.causes import folded
+from raft_dissect.diagnosis.causes import nest_effects
 from raft_dissect.report import as_trace
 from raft_dissect.report.as_json import report_json
 from raft_dissect.report.text.as_text import report_text
@@ -72,7 +72,7 @@ def test_twice_as_many_findings_take_twice_the_work() -> None:
         return [finding._replace(evidence=(at(number),)) for number in range(times)]
 
     many, twice = found(200), found(400)
-    assert steps(lambda: folded(twice)) < 2.2 * steps(lambda: folded(many))
+    assert steps(lambda: nest_effects(twice)) < 2.2 * steps(lambda: nest_effects(many))
 
 
 def test_twice_as_many_failed_transfers_take_twice_the_work() -> None:

@@ -108,7 +108,7 @@ def test_transfer_refused_by_most_voters_lists_their_reasons() -> None:
     assert (fact.outcome, fact.reason) == ("failed", "refused")
     assert fact.refused == (Refusal(3, "log_behind"), Refusal(1, "log_behind"))
     (finding,) = [finding for finding in analyze(script.packets()).findings if finding.kind == "failed_transfer"]
-    assert "servers 3 and 1 refused (its log is behind)" in finding.text
+    assert "servers 3 and 1 refused (the candidate's log is behind)" in finding.text
 
 
 def test_transfer_fails_when_a_heartbeat_of_the_old_leader_aborts_it() -> None:

@@ -123,5 +123,5 @@ def test_client_statements_match_the_decrypted_packets(seen: Seen) -> None:
         for asked in (seen.clear_sql, seen.decrypted_sql)
     )
     assert "INSERT INTO test VALUES (randomblob(?))" in [statement for _, _, statement, _ in clear]
-    assert not decrypted - clear
+    assert list(decrypted - clear) == []
     assert all(client.partition(":")[0] == server.partition(":")[0] for client, server, _, _ in clear - decrypted)
