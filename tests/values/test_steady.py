@@ -156,6 +156,7 @@ def test_a_new_rule_that_declares_its_own_field_steady_is_detected(
 ) -> None:
     add(rules_about("capacity", STEADY_FIELDS | {"capacity"}), monkeypatch)
     monkeypatch.setattr(auditor, "GROUPS", auditor.GROUPS[-1:])  # other groups may not declare it steady
+    monkeypatch.delenv("CI", raising=False)  # in CI, pytest spends seconds on a full diff for the expected failure
     with pytest.raises(AssertionError):
         check(dialogue(Changing(*fields()["AppendEntriesResult w-0.22.1 capacity at 42"])), tmp_path / "changing.pcap")
 
