@@ -42,7 +42,7 @@ class _Peers:
         self.entry = table.COMMAND, b"command!"
         """Type and data of the entries that are sent."""
 
-    def say(self, sender: int, receiver: int, kind: int, fields: dict[str, int], entries: int = 0) -> Timed:
+    def send(self, sender: int, receiver: int, kind: int, fields: dict[str, int], entries: int = 0) -> Timed:
         """Send one message, and advance the time."""
         flow = self._flows.get((sender, receiver))
         if flow is None:
@@ -65,12 +65,12 @@ class _Peers:
         before = {"prev_log_index": self._index, "prev_log_term": self._last_term, "leader_commit": self._index}
         others = [server for server in self.servers if server != self._leader]
         for follower in others:
-            yield from self.say(self._leader, follower, table.APPEND_ENTRIES, {"term": self._term, **before}, entries)
+            yield from self.send(self._leader, follower, table.APPEND_ENTRIES, {"term": self._term, **before}, entries)
         self._index += entries
         self._last_term = self._term if entries else self._last_term
         for follower in others:
             result = {"term": self._term, "last_log_index": self._index}
-            yield from self.say(follower, self._leader, table.APPEND_ENTRIES_RESULT, result)
+            yield from self.send(follower, self._leader, table.APPEND_ENTRIES_RESULT, result)
 
     def idle(self, until: float) -> Timed:
         """Heartbeats up to a time. They are all alike, so they are encoded only once: a month has 20 million."""
@@ -89,9 +89,9 @@ class _Peers:
         others = [server for server in self.servers if server != candidate]
         asked = {"candidate_id": candidate, "last_log_index": self._index, "last_log_term": self._last_term}
         for voter in others:
-            yield from self.say(candidate, voter, table.REQUEST_VOTE, {"term": self._term, **asked})
+            yield from self.send(candidate, voter, table.REQUEST_VOTE, {"term": self._term, **asked})
         for voter in others:
-            yield from self.say(voter, candidate, table.REQUEST_VOTE_RESULT, {"term": self._term, "vote_granted": 1})
+            yield from self.send(voter, candidate, table.REQUEST_VOTE_RESULT, {"term": self._term, "vote_granted": 1})
         yield from self.beat(1)
 
     def lose(self, one: int, other: int) -> Timed:

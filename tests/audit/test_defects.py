@@ -88,8 +88,8 @@ def test_rule_without_known_defects_has_no_explanation() -> None:
 
 def two_votes(layout: str) -> Script:
     """Server 3 requests votes in term 4, and then votes for both other servers in term 5."""
-    script = Script(layout).ask(3, 1, 4).vote(1, 3, 4, 0).ask(3, 2, 4).vote(2, 3, 4, 0)
-    return script.ask(1, 3, 5).vote(3, 1, 5, 1).ask(2, 3, 5).vote(3, 2, 5, 1)
+    script = Script(layout).request_vote(3, 1, 4).vote(1, 3, 4, 0).request_vote(3, 2, 4).vote(2, 3, 4, 0)
+    return script.request_vote(1, 3, 5).vote(3, 1, 5, 1).request_vote(2, 3, 5).vote(3, 2, 5, 1)
 
 
 def found(script: Script) -> tuple[Explanation, ...]:
@@ -107,9 +107,9 @@ def test_a_finding_is_explained_by_the_wire_format_of_its_server() -> None:
 
 
 def test_a_later_upgrade_does_not_change_the_explanation() -> None:
-    script = two_votes("c-0.9.0").wait(4000).ask(1, 2, 6).vote(2, 1, 6, 0)
+    script = two_votes("c-0.9.0").wait(4000).request_vote(1, 2, 6).vote(2, 1, 6, 0)
     script.layout = "w-0.22.1"
-    (known,) = found(script.ask(3, 2, 7).vote(2, 3, 7, 1))
+    (known,) = found(script.request_vote(3, 2, 7).vote(2, 3, 7, 1))
     assert known.defect.id == "B2"
 
 

@@ -130,7 +130,7 @@ def test_oversized_headers_and_payloads_are_warnings_even_if_unfinished() -> Non
     limit = 4 * 1024 * 1024
     script._send(1, 2, wire.encode_preamble(1, 0, limit + 16) + struct.pack("<5Q", 3, 8, 3, 0, limit // 16))
     header = struct.pack("<5Q", 3, 8, 3, 0, 1) + struct.pack("<QB3xI", 3, 1, 600 * 1024 * 1024) + bytes(8)
-    script.say(1, 3, "AppendEntries", {"term": 3})
+    script.send(1, 3, "AppendEntries", {"term": 3})
     script._send(1, 3, wire.encode_preamble(1, 0, 64) + header + bytes(100))
     script.result(2, 1, 3, 8)
     assert errors(script.packets()) == []
@@ -242,7 +242,7 @@ def test_leaked_memory_is_one_finding_per_server(stale: bytes, severity: str) ->
 def test_a_few_printable_characters_are_not_text(stale: bytes, severity: str) -> None:
     """Numbers can look like text too. Only a run that could be a word of user data is a warning."""
     fields = {"term": 2, "prev_log_term": 1, "prev_log_index": 8}
-    script = Script("c-0.18.0").say(1, 2, "AppendEntries", fields, trailer=int.from_bytes(stale, "little"))
+    script = Script("c-0.18.0").send(1, 2, "AppendEntries", fields, trailer=int.from_bytes(stale, "little"))
     assert [finding.severity for finding in found(script.packets(), "ENC-07")] == [severity]
 
 
@@ -279,9 +279,9 @@ def test_unaligned_entries_of_canonical_0_9_0_are_found() -> None:
 
 def test_releases_that_cannot_decode_each_other_are_reported() -> None:
     """B24: canonical/raft before v0.17.1 closes the connection on a version byte."""
-    script = Script("c-0.9.0").ask(1, 2, 3).vote(1, 2, 2, 0)
+    script = Script("c-0.9.0").request_vote(1, 2, 3).vote(1, 2, 2, 0)
     script.layout = "w-0.22.1"
-    script.ask(2, 1, 4).vote(2, 1, 3, 0).append(2, 1, 4, (1, 1), command(4))
+    script.request_vote(2, 1, 4).vote(2, 1, 3, 0).append(2, 1, 4, (1, 1), command(4))
     (refused, beyond) = sorted(found(script.packets(), "ENC-13"), key=lambda finding: finding.severity, reverse=True)
     assert (refused.server, refused.peer, refused.severity) == (2, 1, "warning")
     assert "RequestVote and RequestVoteResult from server 2: it closes the connection" in refused.message

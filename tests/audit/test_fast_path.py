@@ -84,7 +84,7 @@ def busy(
                 "leader_commit": max(8, index - 1),
             }
             trailer = trailers[number % len(trailers)]
-            script.say(
+            script.send(
                 1,
                 follower,
                 "AppendEntries",
@@ -108,7 +108,7 @@ def idle(rounds: int, every_ms: float) -> Script:
     fields = {"term": 2, "prev_log_term": 2, "prev_log_index": 18, "leader_commit": 18}
     for number in range(rounds):
         for follower in (2, 3):
-            script.at(200 + (10 + number) * every_ms + follower / 100).say(1, follower, "AppendEntries", fields)
+            script.at(200 + (10 + number) * every_ms + follower / 100).send(1, follower, "AppendEntries", fields)
             script.wait(0.1).result(follower, 1, 2, 18)
     return script
 
@@ -140,7 +140,7 @@ def test_the_fast_path_pauses_during_membership_churn_and_then_resumes(
         fields = {"term": 2, "prev_log_term": 2, "prev_log_index": index, "leader_commit": index}
         index += len(entries)
         for follower in (2, 3):
-            script.at(200 + number * 100 + follower / 100).say(1, follower, "AppendEntries", fields, entries=entries)
+            script.at(200 + number * 100 + follower / 100).send(1, follower, "AppendEntries", fields, entries=entries)
             script.wait(0.1).result(follower, 1, 2, index)
     path = tmp_path / "churn.pcap"
     path.write_bytes(pcap(*script.packets()))
@@ -159,7 +159,7 @@ def test_a_leader_with_one_of_four_followers_is_reported_at_the_same_message(tmp
     voters = change(2, dict.fromkeys(range(1, 6), VOTER))
     fields = {"term": 2, "prev_log_term": 1, "prev_log_index": 7, "leader_commit": 0}
     for follower in range(2, 6):
-        script.say(1, follower, "AppendEntries", fields, entries=[voters]).result(follower, 1, 2, 8)
+        script.send(1, follower, "AppendEntries", fields, entries=[voters]).result(follower, 1, 2, 8)
     for number in range(200):
         for follower in range(2, 6) if number < 20 else (2,):
             script.at(100 + number * 100 + follower / 10).append(1, follower, 2, (2, 8))
@@ -201,7 +201,7 @@ def test_different_data_at_one_index_is_found_in_multi_packet_messages(tmp_path:
     script = busy()
     fields = {"term": 2, "prev_log_term": 2, "prev_log_index": 68, "leader_commit": 67}
     for follower, data in ((2, b"one data"), (3, b"two data")):
-        script.say(1, follower, "AppendEntries", fields, entries=[(2, COMMAND, data)])
+        script.send(1, follower, "AppendEntries", fields, entries=[(2, COMMAND, data)])
     packets = cut(script.packets(), 70)
     assert [
         finding
@@ -236,9 +236,9 @@ def test_the_evidence_is_the_first_acknowledgement_of_an_entry(tmp_path: Path) -
         for follower in (2, 3):
             fields = {"term": 2, "prev_log_term": 2, "prev_log_index": last, "leader_commit": last}
             entries = [command(2, 16)] if number % 4 == 3 else []
-            script.at(700 + number * 20 + follower / 100).say(1, follower, "AppendEntries", fields, entries=entries)
+            script.at(700 + number * 20 + follower / 100).send(1, follower, "AppendEntries", fields, entries=entries)
             script.wait(0.1).result(follower, 1, 2, last + len(entries))
-    script.wait(500).ask(3, 2, 3, (1, 8)).wait(5000).result(2, 1, 2, 28)
+    script.wait(500).request_vote(3, 2, 3, (1, 8)).wait(5000).result(2, 1, 2, 28)
     packets = script.packets()
     assert [finding for finding in audit(packets).findings if finding.rule.id == "MON-04"]
     check(packets, tmp_path / "forgets.pcap")
@@ -264,7 +264,7 @@ def test_a_busy_leader_without_responses_is_reported_at_the_same_message(tmp_pat
     voters = change(2, {1: VOTER, 2: VOTER, 3: VOTER})
     fields = {"term": 2, "prev_log_term": 1, "prev_log_index": 7, "leader_commit": 0}
     for follower in (2, 3):
-        script.say(1, follower, "AppendEntries", fields, entries=[voters]).result(follower, 1, 2, 8)
+        script.send(1, follower, "AppendEntries", fields, entries=[voters]).result(follower, 1, 2, 8)
     for number in range(12):
         for follower in (2, 3):
             script.at(100 + number * 100 + follower / 10).append(1, follower, 2, (2, 8))
@@ -273,7 +273,7 @@ def test_a_busy_leader_without_responses_is_reported_at_the_same_message(tmp_pat
         for follower in (2, 3):
             script.at(1300 + number * 10 + follower / 100)
             fields = {"term": 2, "prev_log_term": 2, "prev_log_index": 8 + number, "leader_commit": 8}
-            script.say(1, follower, "AppendEntries", fields, entries=[command(2, 16)])
+            script.send(1, follower, "AppendEntries", fields, entries=[command(2, 16)])
             if number < 10:
                 script.wait(0.1).result(follower, 1, 2, 9 + number)
     packets = script.packets()

@@ -168,7 +168,7 @@ def test_no_replication_after_an_interrupted_snapshot_is_reported() -> None:
     for follower in (2, 3):
         script.append(1, follower, 1, (1, 1)).result(follower, 1, 1, 1)
     fields = {"term": 1, "last_index": 1, "last_term": 1, "conf_index": 1}
-    script.say(1, 2, "InstallSnapshot", fields, roles={1: 1}, data=bytes(8192), cut=1000).wait(10).kill(2)
+    script.send(1, 2, "InstallSnapshot", fields, roles={1: 1}, data=bytes(8192), cut=1000).wait(10).kill(2)
     script._open(1, 2)  # only the SYN and the handshake
     for _ in range(40):
         script.wait(100).append(1, 3, 1, (1, 1)).result(3, 1, 1, 1)

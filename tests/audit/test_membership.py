@@ -164,7 +164,7 @@ ROLES = {1: table.VOTER, 2: table.VOTER}
 def snapshot(moved: Mapping[int, str], host: str | None = None) -> Script:
     """Leader 1 sends a snapshot up to index 8 with the configuration from index 3, and then one more entry."""
     fields = {"term": 2, "last_index": 8, "last_term": 2, "conf_index": 3}
-    script = Script(host=host).say(1, 2, "InstallSnapshot", fields, roles=ROLES, moved=moved, data=bytes(8))
+    script = Script(host=host).send(1, 2, "InstallSnapshot", fields, roles=ROLES, moved=moved, data=bytes(8))
     return script.result(2, 1, 2, 8).append(1, 2, 2, (2, 8), command(2)).result(2, 1, 2, 9)
 
 

@@ -136,7 +136,7 @@ def test_an_interrupted_snapshot_is_reported() -> None:
     """The first part of B17: 16 + 64 + 8192 bytes, of which the last 1000 never arrive."""
     script = Script(layout="c-0.9.0").append(1, 2, 1, (1, 1)).append(1, 2, 1, (1, 1)).result(2, 1, 1, 1)
     fields = {"term": 1, "last_index": 1, "last_term": 1, "conf_index": 1}
-    script.say(1, 2, "InstallSnapshot", fields, roles={1: 1}, data=bytes(8192), cut=1000)
+    script.send(1, 2, "InstallSnapshot", fields, roles={1: 1}, data=bytes(8192), cut=1000)
     begun = script.packets()
     finding = of_packets(script.wait(10).kill(2).packets()).one("SN-05")
     assert (finding.server, finding.peer, finding.log_index) == (1, 2, 1)
@@ -169,7 +169,7 @@ def test_incompletely_captured_snapshots_are_not_compared(part: str, last: bytes
     fields = {"term": 1, "last_index": 1, "last_term": 1, "conf_index": 1}
     script = Script().append(1, 2, 1, (1, 1)).append(1, 3, 1, (1, 1)).result(2, 1, 1, 1).result(3, 1, 1, 1)
     for follower, end in ((2, b"same"), (3, last)):
-        script.say(1, follower, "InstallSnapshot", fields, roles={1: 1}, data=b"snapshot" * 1000 + end)
+        script.send(1, follower, "InstallSnapshot", fields, roles={1: 1}, data=b"snapshot" * 1000 + end)
     packets = script.packets()
     large = [number for number, packet in enumerate(packets) if len(packet.data) > 1448]
     if part == "lost":
@@ -189,7 +189,7 @@ def test_a_snapshot_for_a_slightly_lagging_follower_is_reported() -> None:
     far = Script(layout="c-0.18.0").append(1, 2, 1, (1, 500), change(1, {1: 1}))
     far.result(2, 1, 1, 371, rejected=500)
     fields = {"term": 1, "last_index": 500, "last_term": 1, "conf_index": 1}
-    far.say(1, 2, "InstallSnapshot", fields, roles={1: 1})
+    far.send(1, 2, "InstallSnapshot", fields, roles={1: 1})
     found = of_packets(far.packets())
     assert (found.of("SN-09"), found.tally("SN-09").held) == ([], 1)
 

@@ -149,7 +149,7 @@ def test_refused_attempts_ten_times_a_second_are_a_storm() -> None:
 
 def test_a_release_that_cannot_read_the_messages_is_named_as_the_cause() -> None:
     """B24: canonical/raft 0.9 closes the connection on every response from cowsql/raft 0.22."""
-    script = Script("c-0.9.0").ask(1, 2, 3).vote(1, 2, 2, 0)
+    script = Script("c-0.9.0").request_vote(1, 2, 3).vote(1, 2, 2, 0)
     for number in range(8):
         script.at(100 + number * 100)
         script.layout = "c-0.9.0"

@@ -39,7 +39,7 @@ def record(process: str, path: Path) -> Recording:
 
 def beat(both: ProcessPair, times: int) -> None:
     for _ in range(times):
-        both.say(HEARTBEAT)
+        both.send(HEARTBEAT)
         time.sleep(0.05)
 
 
@@ -47,7 +47,7 @@ def beat(both: ProcessPair, times: int) -> None:
 def test_a_connection_recorded_at_both_ends_is_read_once(tmp_path: Path, first_over: str) -> None:
     files = {name: tmp_path / f"{name}.pcapng" for name in ("connecting", "accepting")}
     with process_pair() as both:
-        both.say(HELLO, HEARTBEAT)
+        both.send(HELLO, HEARTBEAT)
         one = record(both.connecting, files["connecting"])
         beat(both, 1)
         other = record(both.accepting, files["accepting"])

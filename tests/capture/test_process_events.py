@@ -160,7 +160,7 @@ def test_the_written_file_has_the_same_events_and_lasts_as_long(tmp_path: Path, 
     with process_pair() as both, server(f"listen({OWN!r})") as process:
         pids = [both.connecting, process.pid]
         capture = open_processes(pids) if interface is None else open_both([interface], pids)
-        both.say(HELLO, HEARTBEAT)
+        both.send(HELLO, HEARTBEAT)
         process.do(f"dial({BLACKHOLE!r}, {CLOSED_PORT})")
         both.close()
         time.sleep(0.3)

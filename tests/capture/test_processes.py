@@ -52,7 +52,7 @@ in_a_namespace = pytest.mark.usefixtures("_namespace")
 @pytest.mark.parametrize("followed", [("connecting",), ("accepting",), ("connecting", "accepting")])
 def test_a_connection_is_emitted_once_whichever_ends_are_traced(followed: tuple[str, ...]) -> None:
     with process_pair() as both, open_processes([getattr(both, name) for name in followed]) as capture:
-        both.say(HELLO, HEARTBEAT, HEARTBEAT)
+        both.send(HELLO, HEARTBEAT, HEARTBEAT)
         both.close()
         events = list(Dissection(capture))
     messages = [event for event in events if isinstance(event, Message)]
@@ -66,9 +66,9 @@ def test_a_connection_is_emitted_once_whichever_ends_are_traced(followed: tuple[
 @in_a_namespace
 def test_a_preexisting_connection_is_read_from_its_next_message() -> None:
     with process_pair() as both:
-        both.say(HELLO, HEARTBEAT)
+        both.send(HELLO, HEARTBEAT)
         with open_processes([both.connecting]) as capture:
-            both.say(HEARTBEAT, HEARTBEAT)
+            both.send(HEARTBEAT, HEARTBEAT)
             both.close()
             messages = [event for event in Dissection(capture) if isinstance(event, Message)]
     assert [message.header for message in messages] == [HEADER, HEADER]
@@ -79,12 +79,12 @@ def test_a_preexisting_connection_is_read_from_its_next_message() -> None:
 @in_a_namespace
 def test_a_ring_overflow_is_a_gap() -> None:
     with process_pair() as both, open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
-        both.say(HELLO, HEARTBEAT)
+        both.send(HELLO, HEARTBEAT)
         events = iter(Dissection(capture))
         reported = [next(event for event in events if isinstance(event, Message))]
-        both.say(*[HEARTBEAT] * 1000)
+        both.send(*[HEARTBEAT] * 1000)
         reported += takewhile(lambda event: not isinstance(event, Diagnostic), events)
-        both.say(HEARTBEAT)
+        both.send(HEARTBEAT)
         time.sleep(LONG_ENOUGH)
         both.close()
         gap, message, closed, _ = (event for event in events if not isinstance(event, ProcessEvent))
@@ -106,7 +106,7 @@ def test_database_pages_use_small_ring_slots() -> None:
         entries=[(3, table.COMMAND, bytes(4096))],
     )
     with process_pair() as both, open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
-        both.say(HELLO, *[page] * 6)  # each is written by dqlite's end and then read by the proxy
+        both.send(HELLO, *[page] * 6)  # each is written by dqlite's end and then read by the proxy
         both.close()
         messages = [event for event in Dissection(capture) if isinstance(event, Message)]
         assert (len(messages), capture.statistics()[0].dropped) == (6, 0)
@@ -116,9 +116,9 @@ def test_database_pages_use_small_ring_slots() -> None:
 @in_a_namespace
 def test_client_traffic_is_omitted_and_then_muted() -> None:
     with process_pair() as both, open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
-        both.say(SQL, HEARTBEAT)
+        both.send(SQL, HEARTBEAT)
         next(item for item in capture.blocks() if isinstance(item, TimePassed))
-        both.say(*[HEARTBEAT] * 500)  # more than the ring holds
+        both.send(*[HEARTBEAT] * 500)  # more than the ring holds
         both.close()
         assert all(isinstance(event, ProcessEvent) for event in Dissection(capture))
         assert capture.statistics()[0].dropped == 0
@@ -128,11 +128,11 @@ def test_client_traffic_is_omitted_and_then_muted() -> None:
 @in_a_namespace
 def test_clients_that_predate_the_capture_are_muted_too() -> None:
     with process_pair() as both:
-        both.say(SQL)
+        both.send(SQL)
         with open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
-            both.say(*[LEADER] * 10)
+            both.send(*[LEADER] * 10)
             next(item for item in capture.blocks() if isinstance(item, TimePassed))
-            both.say(*[LEADER] * 1000)  # more than the ring holds
+            both.send(*[LEADER] * 1000)  # more than the ring holds
             both.close()
             assert all(isinstance(event, ProcessEvent) for event in Dissection(capture))
             assert capture.statistics()[0].dropped == 0
@@ -147,9 +147,9 @@ def test_client_traffic_is_captured_on_request(has_begun: bool) -> None:
     with ExitStack() as stack:
         both = stack.enter_context(process_pair())
         if has_begun:
-            both.say(SQL)
+            both.send(SQL)
         capture = stack.enter_context(open_processes([both.connecting], clients=True))
-        both.say(*([] if has_begun else [SQL]), *statements)
+        both.send(*([] if has_begun else [SQL]), *statements)
         both.close()
         packets = [packet for item in capture.blocks() if isinstance(item, PacketBlock) for packet in item]
     sent = b"".join(segment.data for segment in map(decode_segment, packets) if isinstance(segment, Segment))

@@ -49,8 +49,8 @@ def test_two_crashes_are_separate_outages() -> None:
 
 def test_an_outage_is_not_backdated_to_the_crash_of_a_peer() -> None:
     """Server 2 crashes, is back after a second, loses server 3 at 4 s, and crashes again at 8 s."""
-    script = beat(Script(), 0, 1000, 2, 3).ask(2, 3, 2, pre=1).at(1000).kill(2)
-    script = beat(without_server_2(script, 1000, 2000), 2000, 4000, 2, 3).ask(2, 3, 2, pre=1).at(4000).kill(3)
+    script = beat(Script(), 0, 1000, 2, 3).request_vote(2, 3, 2, pre=1).at(1000).kill(2)
+    script = beat(without_server_2(script, 1000, 2000), 2000, 4000, 2, 3).request_vote(2, 3, 2, pre=1).at(4000).kill(3)
     beat(script, 4000, 8000, 2).at(8000).kill(2)
     found = missing(facts(script, *refused(1200, 1400, 1600, *range(8200, 11_000, 200))))
     assert [absence for absence in found if absence[0] == 2] == [(2, "down", 1000, 2000), (2, "down", 8000, None)]
@@ -100,7 +100,7 @@ def test_a_server_that_sends_but_acknowledges_nothing_is_cut_off() -> None:
     """Its packets arrive, but the leader's do not."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 9000)
     for time in range(2000, 9000, 500):
-        script.at(time).ask(2, 3, 2, pre=1)
+        script.at(time).request_vote(2, 3, 2, pre=1)
     assert missing(facts(script, *opened(500), *unacknowledged(1000))) == [(2, "cut_off", 1000, None)]
 
 
@@ -108,7 +108,7 @@ def test_a_server_that_one_peer_cannot_reach_is_not_gone_while_it_responds_to_ot
     """Five attempts of the leader have failed so far, and server 3 gets a response all the time."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 4500)
     for time in range(1000, 4500, 100):
-        script.at(time).ask(3, 2, 2, pre=1).vote(2, 3, 2, 0, pre=1)
+        script.at(time).request_vote(3, 2, 2, pre=1).vote(2, 3, 2, 0, pre=1)
     assert missing(facts(script, *opened(500), *unacknowledged(1000, times=5))) == [(2, "cut_off", 1000, None)]
 
 
@@ -116,7 +116,7 @@ def test_a_server_is_not_gone_after_failed_arp_requests_while_it_responds_to_oth
     """The leader's fourth failed ARP request shows that the server had not just returned when it last sent."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 5000)
     for time in range(1000, 5000, 100):
-        script.at(time).ask(3, 2, 2, pre=1).vote(2, 3, 2, 0, pre=1)
+        script.at(time).request_vote(3, 2, 2, pre=1).vote(2, 3, 2, 0, pre=1)
     asked = [(time, arp(1, "10.0.0.1", "10.0.0.2")) for time in (1100, 2100, 3100, 4100)]
     assert missing(facts(script, *asked)) == [(2, "cut_off", 1100, None)]
 
@@ -126,7 +126,7 @@ def test_an_abandoned_arp_request_does_not_make_a_running_server_gone(speaks: bo
     """Linux sends three ARP requests. The target either sends to server 3, or its own ARP requests fail too."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 9000)
     for time in range(1000, 9000, 200) if speaks else ():
-        script.at(time).ask(2, 3, 2, pre=1)
+        script.at(time).request_vote(2, 3, 2, pre=1)
     asked = [(time, arp(1, "10.0.0.1", "10.0.0.2")) for time in (1100, 2100, 3100)]
     asked += [] if speaks else [(time, arp(1, "10.0.0.2", "10.0.0.1")) for time in (1050, 2050, 3050)]
     assert "gone" not in {absence.kind for absence in facts(script, *asked).absences}
@@ -177,7 +177,7 @@ def test_an_isolated_former_leader_is_cut_off_and_the_other_servers_are_not() ->
 def test_a_cut_off_server_is_not_gone_when_arp_fails_too() -> None:
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 30_000)
     for time in range(2000, 30_000, 500):
-        script.at(time).ask(2, 3, 2, pre=1)
+        script.at(time).request_vote(2, 3, 2, pre=1)
     asked = [(time, arp(1, "10.0.0.1", "10.0.0.2")) for time in (12_000, 13_000, 14_000)]
     assert missing(facts(script, *opened(500), *unacknowledged(1000), *asked)) == [(2, "cut_off", 1000, None)]
 
@@ -186,14 +186,14 @@ def test_a_server_stays_cut_off_during_tcp_backoff() -> None:
     """The next retransmission would come after 25.4 seconds."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 25_000)
     for time in range(2000, 25_000, 500):
-        script.at(time).ask(2, 3, 2, pre=1)
+        script.at(time).request_vote(2, 3, 2, pre=1)
     assert missing(facts(script, *opened(500), *unacknowledged(1000, times=7))) == [(2, "cut_off", 1000, None)]
 
 
 def test_a_cut_off_server_is_back_when_it_accepts_a_connection() -> None:
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 16_000)
     for time in range(2000, 16_000, 500):
-        script.at(time).ask(2, 3, 2, pre=1)
+        script.at(time).request_vote(2, 3, 2, pre=1)
     again = Connection(Address("10.0.0.1", 50001), Address("10.0.0.2", 9001))
     handshake = again.data(0, wire.encode_handshake("raft", 1, address(1)))
     later = [(15_000, frame) for frame in (*again.opening(), handshake)]
@@ -204,7 +204,7 @@ def test_a_cut_off_server_is_back_when_it_accepts_a_connection() -> None:
 def test_a_cut_off_server_is_back_when_the_next_leader_reaches_it() -> None:
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 4000)
     for time in range(2000, 4000, 500):
-        script.at(time).ask(2, 3, 2, pre=1)
+        script.at(time).request_vote(2, 3, 2, pre=1)
     for time in range(4000, 10_000, 100):
         for follower in (1, 2):
             script.at(time).append(3, follower, 3, (1, 1)).result(follower, 3, 3, 1)
@@ -232,7 +232,7 @@ def test_a_silent_server_is_hung_only_if_its_host_is_seen_to_acknowledge(acks: r
 
 def test_a_cluster_is_leaderless_from_the_first_refused_connection_of_its_only_server() -> None:
     """Server 1 starts alone, server 2 starts after 20 s, and server 3 never does."""
-    script = Script().at(20_000).ask(1, 2, 2).vote(2, 1, 2, 1)
+    script = Script().at(20_000).request_vote(1, 2, 2).vote(2, 1, 2, 1)
     for time in range(20_010, 23_000, 100):
         script.at(time).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
     found = facts(script, *refused(*range(0, 20_000, 300)), *refused(*range(0, 23_000, 300), by=3))
@@ -300,7 +300,7 @@ def test_a_former_leader_may_have_returned_unseen_if_no_captured_server_contacts
 def test_a_former_leader_stays_down_without_attempts_while_there_is_no_leader() -> None:
     """Server 3 is elected 3.6 s after server 1 was killed, and connects to it just after its restart."""
     script = beat(Script(), 0, 1000, 2, 3).at(1000).kill(1)
-    script.at(4600).ask(3, 2, 3).vote(2, 3, 3, 1)
+    script.at(4600).request_vote(3, 2, 3).vote(2, 3, 3, 1)
     for time in range(4601, 6000, 100):
         for follower in (1, 2):
             script.at(time).append(3, follower, 3, (1, 1)).result(follower, 3, 3, 1)
@@ -361,7 +361,7 @@ def test_a_server_that_comes_back_behind_a_firewall_is_cut_off_from_then_on() ->
 def test_a_server_is_not_down_from_when_a_peer_exited_just_before_it() -> None:
     """Server 2 exits at 1000 ms; its leader sends one more heartbeat to server 3, and exits at 1150 ms."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3).at(1000).kill(2), 1100, 1150).at(1150).kill(1)
-    script.at(3000).ask(3, 2, 3, pre=1)
+    script.at(3000).request_vote(3, 2, 3, pre=1)
     assert [absence[2] for absence in missing(facts(script)) if absence[0] == 1] == [1150]
 
 

@@ -42,7 +42,7 @@ def flapping(seed: int) -> Script:
     for _ in range(STEPS):
         term += random.randint(0, 1)
         one, other = random.sample([1, 2, 3], 2)
-        script.wait(random.uniform(1, pace_ms)).ask(one, other, term)
+        script.wait(random.uniform(1, pace_ms)).request_vote(one, other, term)
         if random.random() < 0.8:
             script.wait(random.uniform(0, pace_ms)).vote(other, one, term, random.randint(0, 1))
         if random.random() < 0.3:
@@ -97,14 +97,14 @@ def test_cached_facts_stay_correct_when_configurations_are_decided_out_of_order(
     for _ in range(STEPS):
         entry = change(random.choice([2, 3]), {1: 1, 2: 1, 3: random.randrange(3)}, {3: random.choice(["a:1", "b:1"])})
         fields = {"term": 3, "prev_log_index": random.randint(1, 9), "leader_commit": random.randint(1, 7)}
-        script.wait(300).say(1, 2, "AppendEntries", {**fields, "prev_log_term": 2}, entries=[entry])
+        script.wait(300).send(1, 2, "AppendEntries", {**fields, "prev_log_term": 2}, entries=[entry])
     assert script.facts().address_changes
     assert_same_at_any_poll(script.packets(), polls=12)
 
 
 def test_the_next_poll_includes_messages_of_a_deposed_leader() -> None:
-    script = Script().ask(1, 2, 2).vote(2, 1, 2, 1).append(1, 2, 2, (1, 1))
-    script.wait(200).ask(3, 2, 3).vote(2, 3, 3, 1).append(3, 2, 3, (1, 1))
+    script = Script().request_vote(1, 2, 2).vote(2, 1, 2, 1).append(1, 2, 2, (1, 1))
+    script.wait(200).request_vote(3, 2, 3).vote(2, 3, 3, 1).append(3, 2, 3, (1, 1))
     script.wait(200).append(1, 2, 2, (1, 1)).wait(200).append(3, 2, 3, (1, 1))
     assert_same_at_any_poll(script.packets(), polls=6)
 

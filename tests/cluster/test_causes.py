@@ -71,30 +71,38 @@ def gaps(facts: ClusterFacts) -> list[tuple[object, ...]]:
 
 def test_election_names_the_leader_and_how_long_it_had_been_silent_to_the_candidate() -> None:
     """The last AppendEntries to 3 is at 201 ms, and 3 asks at 1201."""
-    assert silences(led().at(1201).ask(3, 2, 3).facts()) == [(3, False, 1, 1.0)]
+    assert silences(led().at(1201).request_vote(3, 2, 3).facts()) == [(3, False, 1, 1.0)]
 
 
 def test_leader_can_be_silent_towards_only_the_candidate() -> None:
     script = led()
     for step in range(10):
         script.at(300 + 100 * step).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
-    facts = script.at(1201).ask(3, 2, 3, pre=1).vote(2, 3, 3, 0, pre=1).append(1, 2, 2, (1, 1)).facts()
+    facts = script.at(1201).request_vote(3, 2, 3, pre=1).vote(2, 3, 3, 0, pre=1).append(1, 2, 2, (1, 1)).facts()
     assert silences(facts) == [(3, True, 1, 1.0)]
     assert gaps(facts) == [("start", "elected", 1)]
 
 
 def test_repeated_rounds_name_the_same_previous_leader() -> None:
-    script = led().at(1201).ask(3, 2, 3, pre=1).vote(2, 3, 3, 1, pre=1).ask(3, 2, 3).at(2201).ask(3, 2, 4)
+    script = (
+        led()
+        .at(1201)
+        .request_vote(3, 2, 3, pre=1)
+        .vote(2, 3, 3, 1, pre=1)
+        .request_vote(3, 2, 3)
+        .at(2201)
+        .request_vote(3, 2, 4)
+    )
     assert silences(script.facts()) == [(3, True, 1, 1.0), (3, False, 1, 1.002), (3, False, 1, 2.0)]
 
 
 def test_election_names_no_previous_leader_if_the_candidate_had_none() -> None:
-    facts = Script().ask(1, 2, 3).at(2000).ask(1, 2, 4).facts()
+    facts = Script().request_vote(1, 2, 3).at(2000).request_vote(1, 2, 4).facts()
     assert silences(facts) == [(1, False, None, None), (1, False, None, None)]
 
 
 def test_election_names_no_previous_leader_if_that_leader_is_the_candidate() -> None:
-    assert silences(led().at(2000).ask(1, 2, 3).facts()) == [(1, False, None, None)]
+    assert silences(led().at(2000).request_vote(1, 2, 3).facts()) == [(1, False, None, None)]
 
 
 # Leaderless periods
@@ -104,13 +112,20 @@ LEADERLESS: dict[str, tuple[Callable[[Script], Script], tuple[str, str, int]]] =
     "heartbeats_absent": (lambda s: elect(s.at(1500), 2, 3, voters=(2, 3)), ("heartbeats_absent", "elected", 1)),
     "connection_lost": (lambda s: elect(s.kill(1).at(1500), 2, 3, voters=(2, 3)), ("connection_lost", "elected", 1)),
     "step_down": (
-        lambda s: s.at(300).ask(1, 2, 3, pre=1).vote(2, 1, 3, 0, pre=1).at(1500).ask(2, 3, 3).append(2, 3, 3, (1, 1)),
+        lambda s: (
+            s.at(300)
+            .request_vote(1, 2, 3, pre=1)
+            .vote(2, 1, 3, 0, pre=1)
+            .at(1500)
+            .request_vote(2, 3, 3)
+            .append(2, 3, 3, (1, 1))
+        ),
         ("step_down", "elected", 1),
     ),
     "transfer": (
         lambda s: (
-            s.say(1, 2, "TimeoutNow", {"term": 2, "last_log_index": 1, "last_log_term": 1})
-            .ask(2, 3, 3, disrupt=1)
+            s.send(1, 2, "TimeoutNow", {"term": 2, "last_log_index": 1, "last_log_term": 1})
+            .request_vote(2, 3, 3, disrupt=1)
             .vote(3, 2, 3, 1)
             .append(2, 3, 3, (1, 1))
         ),
@@ -118,7 +133,7 @@ LEADERLESS: dict[str, tuple[Callable[[Script], Script], tuple[str, str, int]]] =
     ),
     "unknown": (lambda s: s.at(3000).append(2, 3, 3, (1, 1)), ("unknown", "elected", 0)),
     "returned": (
-        lambda s: beat(s.at(1201).ask(3, 2, 3, pre=1).vote(2, 3, 3, 0, pre=1).at(1900), 1, 2),
+        lambda s: beat(s.at(1201).request_vote(3, 2, 3, pre=1).vote(2, 3, 3, 0, pre=1).at(1900), 1, 2),
         ("heartbeats_absent", "returned", 0),
     ),
     "nobody asked": (
@@ -126,7 +141,17 @@ LEADERLESS: dict[str, tuple[Callable[[Script], Script], tuple[str, str, int]]] =
         ("connection_lost", "capture_end", 0),
     ),
     "storm": (
-        lambda s: s.kill(1).at(1300).ask(2, 3, 3).ask(3, 2, 3).at(2300).ask(2, 3, 4).ask(3, 2, 4).at(3300).ask(2, 3, 5),
+        lambda s: (
+            s.kill(1)
+            .at(1300)
+            .request_vote(2, 3, 3)
+            .request_vote(3, 2, 3)
+            .at(2300)
+            .request_vote(2, 3, 4)
+            .request_vote(3, 2, 4)
+            .at(3300)
+            .request_vote(2, 3, 5)
+        ),
         ("connection_lost", "capture_end", 5),
     ),
 }
@@ -140,7 +165,7 @@ def test_leaderless_period_has_a_cause_and_an_end(kind: str) -> None:
 
 
 def test_leader_that_returns_after_an_election_timeout_did_not_lead_in_between() -> None:
-    script = led().at(1201).ask(3, 2, 3, pre=1).vote(2, 3, 3, 0, pre=1)
+    script = led().at(1201).request_vote(3, 2, 3, pre=1).vote(2, 3, 3, 0, pre=1)
     facts = beat(script.at(1900), 1, 2).facts()
     gap = facts.leaderless[1]
     assert (milliseconds(gap.first), milliseconds(gap.last)) == (201, 1900)
@@ -160,7 +185,7 @@ def test_split_votes_and_storms_are_derived_from_the_elections_of_a_leaderless_p
     """Terms 3 and 4 are split between 2 and 3 of four servers, and 2 wins term 5."""
     script = elect(Script(), 1, 2, voters=(1, 2, 3, 4)).kill(1)
     for term in (3, 4):
-        script.at(1000 * term).ask(2, 4, term).ask(3, 2, term).ask(2, 3, term)
+        script.at(1000 * term).request_vote(2, 4, term).request_vote(3, 2, term).request_vote(2, 3, term)
         script.vote(4, 2, term, 1).vote(2, 3, term, 0).vote(3, 2, term, 0)
     facts = elect(script.at(5000), 2, 5, voters=(2, 3, 4)).facts()
     gap = facts.leaderless[-1]
@@ -185,7 +210,7 @@ def test_leader_at_a_given_time_is_the_one_that_was_sending() -> None:
 
 
 def test_the_later_term_wins_when_two_leaders_are_sending() -> None:
-    script = led().at(1000).ask(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1)
+    script = led().at(1000).request_vote(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1)
     for step in range(5):
         script.at(1100 + 100 * step).append(2, 3, 3, (1, 1)).append(1, 3, 2, (1, 1))
     assert led_at(script.facts(), 1350) == (2, 3)
@@ -201,24 +226,24 @@ def demoted(voter: int) -> Script:
 
 
 def test_server_that_persisted_its_demotion_refuses_as_a_non_voter() -> None:
-    script = demoted(2).at(400).ask(2, 3, 3).at(900).ask(3, 2, 4, (2, 9)).vote(2, 3, 4, 0)
+    script = demoted(2).at(400).request_vote(2, 3, 3).at(900).request_vote(3, 2, 4, (2, 9)).vote(2, 3, 4, 0)
     assert reasons(script.facts()) == [("request_vote", 2, 3, "not_a_voter")]
 
 
 def test_server_uses_its_previous_configuration_until_it_persists_the_new_one() -> None:
     script = led().append(1, 2, 2, (1, 1), change(2, {1: VOTER, 2: STANDBY, 3: VOTER}))
-    script.at(400).ask(2, 3, 3).at(900).ask(3, 2, 4, (2, 9)).vote(2, 3, 4, 0)
+    script.at(400).request_vote(2, 3, 3).at(900).request_vote(3, 2, 4, (2, 9)).vote(2, 3, 4, 0)
     assert reasons(script.facts()) == [("request_vote", 2, 3, "unknown")]
 
 
 def test_promoted_server_no_longer_refuses_as_a_non_voter() -> None:
     script = demoted(2).append(1, 2, 2, (2, 2), change(2, {1: VOTER, 2: VOTER, 3: VOTER})).result(2, 1, 2, 3)
-    script.at(400).ask(2, 3, 3).at(900).ask(3, 2, 4, (2, 9)).vote(2, 3, 4, 0)
+    script.at(400).request_vote(2, 3, 3).at(900).request_vote(3, 2, 4, (2, 9)).vote(2, 3, 4, 0)
     assert reasons(script.facts()) == [("request_vote", 2, 3, "unknown")]
 
 
 def test_having_a_leader_takes_precedence_over_being_a_non_voter() -> None:
-    script = demoted(2).at(400).ask(3, 2, 3, pre=1).vote(2, 3, 3, 0, pre=1)
+    script = demoted(2).at(400).request_vote(3, 2, 3, pre=1).vote(2, 3, 3, 0, pre=1)
     assert reasons(script.facts()) == [("pre_vote", 2, 3, "has_leader")]
 
 
@@ -228,26 +253,28 @@ HANDOVER = {"term": 2, "last_log_index": 100, "last_log_term": 2}
 
 def handed_over_during_a_snapshot() -> Script:
     """Server 1 sends 3 a snapshot, and meanwhile hands over to 2, which requests 3's vote."""
-    script = led().say(1, 3, "InstallSnapshot", INSTALL, roles={1: VOTER, 2: VOTER, 3: VOTER}, data=bytes(64))
-    return script.say(1, 2, "TimeoutNow", HANDOVER)
+    script = led().send(1, 3, "InstallSnapshot", INSTALL, roles={1: VOTER, 2: VOTER, 3: VOTER}, data=bytes(64))
+    return script.send(1, 2, "TimeoutNow", HANDOVER)
 
 
 def test_server_that_installs_a_snapshot_is_busy() -> None:
-    script = handed_over_during_a_snapshot().ask(2, 3, 3, (2, 100), disrupt=1).vote(3, 2, 3, 0)
+    script = handed_over_during_a_snapshot().request_vote(2, 3, 3, (2, 100), disrupt=1).vote(3, 2, 3, 0)
     assert reasons(script.wait(50).result(3, 1, 2, 100).facts()) == [("request_vote", 3, 2, "busy")]
 
 
 def test_server_that_has_installed_its_snapshot_is_not_busy() -> None:
-    script = handed_over_during_a_snapshot().result(3, 1, 2, 100).ask(2, 3, 3, (2, 100), disrupt=1).vote(3, 2, 3, 0)
+    script = (
+        handed_over_during_a_snapshot().result(3, 1, 2, 100).request_vote(2, 3, 3, (2, 100), disrupt=1).vote(3, 2, 3, 0)
+    )
     assert reasons(script.facts()) == [("request_vote", 3, 2, "unknown")]
 
 
 def test_refusal_after_a_lost_response_matches_the_later_request() -> None:
     """The connection that would have carried server 2's first response has ended."""
     script = processes()
-    script.ask(1, 2, 3)
+    script.request_vote(1, 2, 3)
     script.close(2, 1)
-    facts = script.at(1500).ask(1, 2, 4).vote(2, 1, 4, 0).facts()
+    facts = script.at(1500).request_vote(1, 2, 4).vote(2, 1, 4, 0).facts()
     assert [(e.term, [r.voter for r in e.refused]) for e in facts.elections if e.candidate == 1][-2:] == [
         (3, []),
         (4, [2]),
@@ -274,11 +301,13 @@ def test_closing_all_connections_and_opening_a_new_one_is_a_restart() -> None:
 
 
 def test_restart_is_detected_when_the_server_reconnects_to_a_different_peer() -> None:
-    assert restarts(processes().stop(3).at(700).ask(3, 2, 3).facts()) == [(3, 700)]
+    assert restarts(processes().stop(3).at(700).request_vote(3, 2, 3).facts()) == [(3, 700)]
 
 
 def test_restart_of_the_leader_is_no_restart_of_its_followers() -> None:
-    script = processes().stop(1).at(900).ask(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1)
+    script = (
+        processes().stop(1).at(900).request_vote(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1)
+    )
     script.at(1500).append(2, 1, 3, (1, 1)).result(1, 2, 3, 1)
     assert restarts(script.facts()) == [(1, 1501)]
 
@@ -339,14 +368,14 @@ def test_connection_requested_before_the_exit_is_no_restart() -> None:
 
 def test_server_that_keeps_one_connection_has_not_restarted() -> None:
     script = processes()
-    script.ask(3, 2, 3)
+    script.request_vote(3, 2, 3)
     script.close(3, 1)
     assert restarts(script.at(700).result(3, 1, 2, 1).facts()) == []
 
 
 def test_server_that_closes_its_other_connection_later_has_not_restarted() -> None:
     script = processes()
-    script.ask(3, 2, 3)
+    script.request_vote(3, 2, 3)
     script.close(3, 1)
     script.close(1, 3)
     script.at(700).result(3, 1, 2, 1).at(900)
@@ -370,7 +399,7 @@ def test_term_that_no_peer_sent_is_attributed_to_the_restart() -> None:
 
 def test_term_sent_to_a_restarted_server_keeps_its_usual_cause() -> None:
     script = processes().stop(3).at(700)
-    facts = script.ask(2, 3, 4).vote(3, 2, 4, 1).facts()
+    facts = script.request_vote(2, 3, 4).vote(3, 2, 4, 1).facts()
     assert [(c.old, c.new, c.cause) for c in facts.term_changes if c.server == 3][1:] == [(2, 4, "vote_request")]
 
 
@@ -385,7 +414,7 @@ def test_the_most_direct_source_of_an_id_is_reported() -> None:
     ]
     midway = Script(handshakes=False)
     for term in (2, 3, 4):
-        midway.ask(2, 1, term).vote(1, 2, term, 1)
+        midway.request_vote(2, 1, term).vote(1, 2, term, 1)
     assert [(server.name, server.known_by) for server in midway.facts().servers] == [
         (2, "inferred"),
         ("10.0.0.1", None),
@@ -397,9 +426,11 @@ def test_the_most_direct_source_of_an_id_is_reported() -> None:
 
 def mixed(cowsql: str, canonical: str) -> Script:
     """Server 1 requests server 2's vote. They use different wire formats, and both send enough to identify them."""
-    script = Script(cowsql).ask(1, 2, 2).append(1, 2, 2, (1, 1), command(2)).vote(1, 3, 2, 1).result(1, 3, 2, 1)
+    script = (
+        Script(cowsql).request_vote(1, 2, 2).append(1, 2, 2, (1, 1), command(2)).vote(1, 3, 2, 1).result(1, 3, 2, 1)
+    )
     script.layout = canonical
-    return script.ask(2, 3, 2).vote(2, 3, 2, 1).result(2, 3, 2, 1).append(2, 3, 2, (1, 1), command(2))
+    return script.request_vote(2, 3, 2).vote(2, 3, 2, 1).result(2, 3, 2, 1).append(2, 3, 2, (1, 1), command(2))
 
 
 REFUSED = ("RequestVote",)
@@ -433,7 +464,7 @@ def test_every_kind_of_message_that_a_release_cannot_decode_is_named() -> None:
     assert pair.messages == ("RequestVote", "RequestVoteResult", "AppendEntriesResult")
     script = mixed("c-0.18.0", "c-0.9.0")
     script.layout = "c-0.18.0"
-    (pair,) = script.say(1, 2, "TimeoutNow", {"term": 2}).facts().incompatible
+    (pair,) = script.send(1, 2, "TimeoutNow", {"term": 2}).facts().incompatible
     assert pair[:5] == (1, 2, ("TimeoutNow",), "refused", True)
 
 
@@ -441,7 +472,7 @@ def test_every_kind_of_message_that_a_release_cannot_decode_is_named() -> None:
 
 
 def test_json_has_the_causes_and_restarts() -> None:
-    script = led().at(1201).ask(3, 2, 3)
+    script = led().at(1201).request_vote(3, 2, 3)
     report = analyze(script.packets())
     (cluster,) = report_record(report, Clock())["clusters"]
     election = cluster["elections"][-1]
@@ -456,5 +487,5 @@ def test_json_has_the_causes_and_restarts() -> None:
 
 
 def test_transfer_election_names_the_leader_that_handed_over() -> None:
-    facts = transfer(Script()).ask(2, 3, 3, disrupt=1).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).facts()
+    facts = transfer(Script()).request_vote(2, 3, 3, disrupt=1).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).facts()
     assert silences(facts) == [(2, False, 1, 0.001)]

@@ -113,7 +113,7 @@ def test_clusters_on_one_host_are_separated_by_matching_responses(term: int) -> 
 
 def test_two_halves_of_one_cluster_are_merged() -> None:
     """Servers 1 and 2 exchange messages, and so do 3 and 4, before the two pairs make contact."""
-    script = Script().ask(1, 2, 2).ask(3, 4, 2).vote(2, 1, 2, 1).vote(4, 3, 2, 1).at(500)
+    script = Script().request_vote(1, 2, 2).request_vote(3, 4, 2).vote(2, 1, 2, 1).vote(4, 3, 2, 1).at(500)
     facts = elect(script, 1, 3, voters=(1, 2, 3, 4)).facts()
     assert [server.name for server in facts.servers] == [1, 2, 3, 4]
     assert [(e.term, e.candidate, e.outcome) for e in facts.elections] == [

@@ -32,7 +32,7 @@ def append(
 ) -> Script:
     """Send AppendEntries after the entry `prev`, which is (term, index), with the commit index `commit`."""
     fields = {"term": term, "prev_log_term": prev[0], "prev_log_index": prev[1], "leader_commit": commit}
-    return script.say(leader, follower, "AppendEntries", fields, entries=entries)
+    return script.send(leader, follower, "AppendEntries", fields, entries=entries)
 
 
 def judged(facts: ClusterFacts) -> list[tuple[int, int | None, bool | None, float | None]]:
@@ -77,7 +77,7 @@ def test_configuration_sent_after_its_commit_is_committed_at_once() -> None:
 def test_configuration_of_a_leader_that_died_is_committed_by_the_next_one_that_has_it() -> None:
     """Server 2 persisted it, and appends after it in term 3. Log matching then proves the entry."""
     script = proposed().result(2, 1, 2, 2).kill(1).at(2000)
-    script.ask(2, 3, 3, (2, 2)).vote(3, 2, 3, 1)
+    script.request_vote(2, 3, 3, (2, 2)).vote(3, 2, 3, 1)
     append(script, 2, 3, 3, (2, 2), command(3), commit=1)
     append(script.at(2500), 2, 3, 3, (3, 3), commit=3)
     assert judged(script.facts()) == [(2, 2, True, 2500)]
@@ -86,7 +86,7 @@ def test_configuration_of_a_leader_that_died_is_committed_by_the_next_one_that_h
 def overwritten() -> Script:
     """Server 3, which never got the configuration, leads term 3 and has another entry there."""
     script = proposed().kill(1).at(2000)
-    script.ask(3, 2, 3, (1, 1)).vote(2, 3, 3, 1)
+    script.request_vote(3, 2, 3, (1, 1)).vote(2, 3, 3, 1)
     return append(script, 3, 2, 3, (1, 1), command(3), commit=1).result(2, 3, 3, 2)
 
 
@@ -101,7 +101,7 @@ def test_configuration_is_rolled_back_once_another_entry_is_committed_at_its_ind
 def test_configuration_that_another_leader_restores_is_not_rolled_back() -> None:
     """Figure 8 of the paper: the leader of term 4 has the configuration, and not the entry of term 3."""
     script = overwritten().kill(3).at(4000)
-    script.ask(1, 2, 4, (2, 2)).vote(2, 1, 4, 1)
+    script.request_vote(1, 2, 4, (2, 2)).vote(2, 1, 4, 1)
     append(script, 1, 2, 4, (1, 1), change(2, FOUR), command(4), commit=1).result(2, 1, 4, 3)
     append(script.at(4500), 1, 2, 4, (4, 3), commit=3)
     assert judged(script.facts()) == [(2, 2, True, 4500)]
@@ -110,7 +110,7 @@ def test_configuration_that_another_leader_restores_is_not_rolled_back() -> None
 def test_snapshot_is_reported_although_its_configuration_was_not_captured() -> None:
     """The capture holds the first bytes of each packet: here the headers up to 5 words of the message."""
     fields = {"term": 2, "last_index": 9, "last_term": 2, "conf_index": 1}
-    *others, last = elect(Script(), 1, 2).say(1, 3, "InstallSnapshot", fields, roles=THREE, data=bytes(8)).packets()
+    *others, last = elect(Script(), 1, 2).send(1, 3, "InstallSnapshot", fields, roles=THREE, data=bytes(8)).packets()
     cut = last._replace(data=last.data[: 14 + 20 + 20 + 16 + 5 * 8])
     (facts,) = analyze([*others, cut], ports=[PORT]).clusters
     assert ([snapshot.last_index for snapshot in facts.snapshots], facts.configurations) == ([9], ())
@@ -118,7 +118,7 @@ def test_snapshot_is_reported_although_its_configuration_was_not_captured() -> N
 
 def test_change_is_computed_against_the_committed_one_of_two_configurations_at_an_index() -> None:
     script = proposed().kill(1).at(2000)
-    script.ask(3, 2, 3, (1, 1)).vote(2, 3, 3, 1)
+    script.request_vote(3, 2, 3, (1, 1)).vote(2, 3, 3, 1)
     append(script, 3, 2, 3, (1, 1), change(3, FIVE), commit=1).result(2, 3, 3, 2)
     append(script.at(2500), 3, 2, 3, (3, 2), change(3, {**FIVE, 6: SPARE}), commit=2)
     facts = script.facts()
@@ -132,7 +132,7 @@ def test_change_is_computed_against_the_committed_one_of_two_configurations_at_a
 
 def test_the_same_servers_proposed_again_in_a_later_term_are_another_entry() -> None:
     script = proposed().kill(1).at(2000)
-    script.ask(3, 2, 3, (1, 1)).vote(2, 3, 3, 1)
+    script.request_vote(3, 2, 3, (1, 1)).vote(2, 3, 3, 1)
     append(script, 3, 2, 3, (1, 1), change(3, FOUR), commit=1).result(2, 3, 3, 2)
     append(script.at(2500), 3, 2, 3, (3, 2), commit=2)
     assert judged(script.facts()) == [(2, 2, False, 2500), (2, 3, True, 2500)]
@@ -141,7 +141,7 @@ def test_the_same_servers_proposed_again_in_a_later_term_are_another_entry() -> 
 def test_commit_index_proves_nothing_if_the_entry_of_that_leader_is_unknown() -> None:
     """Server 3's requests start at entry 9, so the capture does not show its entry 2."""
     script = proposed().kill(1).at(2000)
-    script.ask(3, 2, 3, (3, 9)).vote(2, 3, 3, 1)
+    script.request_vote(3, 2, 3, (3, 9)).vote(2, 3, 3, 1)
     append(script, 3, 2, 3, (3, 9), commit=9)
     append(script.at(2500), 3, 2, 3, (3, 9), commit=9)
     assert judged(script.facts()) == [(2, 2, None, None)]
@@ -150,7 +150,7 @@ def test_commit_index_proves_nothing_if_the_entry_of_that_leader_is_unknown() ->
 def test_commit_by_another_leader_is_proven_once_it_resends_the_entry() -> None:
     """Server 3's first message already commits entry 2. Its content shows only when it is sent to server 2."""
     script = proposed().kill(1).at(2000)
-    script.ask(3, 2, 3, (3, 2)).vote(2, 3, 3, 1)
+    script.request_vote(3, 2, 3, (3, 2)).vote(2, 3, 3, 1)
     append(script, 3, 2, 3, (1, 1), commit=2)
     assert judged(script.facts()) == [(2, 2, None, None)]
     append(script.at(2500), 3, 2, 3, (1, 1), command(3), commit=2)
@@ -159,7 +159,7 @@ def test_commit_by_another_leader_is_proven_once_it_resends_the_entry() -> None:
 
 def test_reelected_leader_may_hold_a_different_entry_than_it_sent_before() -> None:
     script = proposed().kill(1).at(9000)
-    script.ask(1, 2, 5, (4, 9)).vote(2, 1, 5, 1)
+    script.request_vote(1, 2, 5, (4, 9)).vote(2, 1, 5, 1)
     append(script, 1, 2, 5, (4, 9), commit=9)
     append(script.at(9500), 1, 2, 5, (4, 9), commit=9)
     assert judged(script.facts()) == [(2, 2, None, None)]
@@ -182,7 +182,7 @@ def test_queued_request_of_a_deposed_leader_still_proves_its_commit_index() -> N
 def test_configuration_that_was_rolled_back_removes_no_server() -> None:
     script = elect(Script(), 1, 2).at(100)
     append(script, 1, 2, 2, (1, 0), change(1, THREE), change(2, {1: VOTER, 2: VOTER}), commit=1).kill(1).at(2000)
-    script.ask(3, 2, 3, (1, 1)).vote(2, 3, 3, 1)
+    script.request_vote(3, 2, 3, (1, 1)).vote(2, 3, 3, 1)
     append(script, 3, 2, 3, (1, 1), command(3), commit=1).result(2, 3, 3, 2)
     append(script.at(2500), 3, 2, 3, (3, 2), commit=2)
     report = analyze(script.packets())
@@ -204,7 +204,7 @@ def test_a_move_is_emitted_once_when_the_old_address_becomes_known() -> None:
     script = elect(Script(), 1, 2).at(100)
     moved = {3: "db3.example:9001"}
     append(script, 1, 2, 2, (1, 1), change(2, {1: VOTER, 2: VOTER}), change(2, THREE, moved), commit=3).at(5000)
-    script.say(1, 4, "InstallSnapshot", {**SNAPSHOT, "last_index": 1, "conf_index": 1}, roles=THREE, data=bytes(16))
+    script.send(1, 4, "InstallSnapshot", {**SNAPSHOT, "last_index": 1, "conf_index": 1}, roles=THREE, data=bytes(16))
     for index, roles in enumerate((FOUR, THREE, FOUR, THREE), 3):
         append(script.wait(5000), 1, 2, 2, (2, index), change(2, roles, moved), commit=index)
     found = [
@@ -226,19 +226,19 @@ SNAPSHOT = {"term": 2, "last_index": 100, "last_term": 2}
 
 def test_configuration_of_a_snapshot_is_committed() -> None:
     script = elect(Script(), 1, 2, (2, 101)).at(100)
-    script.say(1, 3, "InstallSnapshot", {**SNAPSHOT, "conf_index": 1}, roles=THREE, data=bytes(16))
+    script.send(1, 3, "InstallSnapshot", {**SNAPSHOT, "conf_index": 1}, roles=THREE, data=bytes(16))
     assert judged(script.facts()) == [(1, None, True, 100)]
 
 
 def test_snapshot_proves_that_its_configuration_entry_is_committed() -> None:
     script = proposed()
-    script.at(150).say(1, 3, "InstallSnapshot", {**SNAPSHOT, "conf_index": 2}, roles=FOUR, data=bytes(16))
+    script.at(150).send(1, 3, "InstallSnapshot", {**SNAPSHOT, "conf_index": 2}, roles=FOUR, data=bytes(16))
     assert judged(script.facts()) == [(2, 2, True, 150)]
 
 
 def test_snapshot_with_a_configuration_beyond_its_last_index_proves_nothing() -> None:
     script = elect(Script(), 1, 2, (2, 101)).at(100)
-    script.say(1, 3, "InstallSnapshot", {**SNAPSHOT, "conf_index": 101}, roles=THREE, data=bytes(16))
+    script.send(1, 3, "InstallSnapshot", {**SNAPSHOT, "conf_index": 101}, roles=THREE, data=bytes(16))
     assert judged(script.facts()) == [(101, None, None, None)]
 
 

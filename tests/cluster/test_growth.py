@@ -81,8 +81,8 @@ def test_twice_as_many_failed_transfers_take_twice_the_work() -> None:
         for number in range(transfers):
             leader, target, term = 1 + number % 2, 3, 3 * number + 2
             elect(script.at(2000 * number), leader, term)
-            script.say(leader, target, "TimeoutNow", {"term": term, "last_log_index": 1, "last_log_term": 1})
-            script.ask(target, leader, term + 1, disrupt=1).vote(leader, target, term + 1, 0)
+            script.send(leader, target, "TimeoutNow", {"term": term, "last_log_index": 1, "last_log_term": 1})
+            script.request_vote(target, leader, term + 1, disrupt=1).vote(leader, target, term + 1, 0)
         dissection, builder = Dissection(script.packets()), ReportBuilder()
         for batch in dissection.batches():
             builder.feed(batch)

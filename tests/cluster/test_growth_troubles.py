@@ -21,11 +21,11 @@ PERIOD_MS = 5000
 def other_roles(script, number):
     fields = {"term": 2, "prev_log_term": 2, "prev_log_index": number + 1, "leader_commit": number + 1}
     roles = {1: VOTER, 2: VOTER, 3: VOTER if number % 2 else SPARE}
-    script.say(1, 2, "AppendEntries", fields, entries=[change(2, roles)]).result(2, 1, 2, number + 2)
+    script.send(1, 2, "AppendEntries", fields, entries=[change(2, roles)]).result(2, 1, 2, number + 2)
 
 
 def leader_missed(script, _):
-    beat(script.ask(2, 3, 3, pre=1).vote(3, 2, 3, 0, pre=1), 1, 2)
+    beat(script.request_vote(2, 3, 3, pre=1).vote(3, 2, 3, 0, pre=1), 1, 2)
 
 
 def leader_not_captured(script, number):

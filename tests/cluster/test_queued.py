@@ -47,7 +47,7 @@ def test_a_vote_that_arrives_after_seven_seconds_elects_no_leader() -> None:
 
 def test_a_response_does_not_match_a_request_from_an_earlier_connection() -> None:
     """Server 2 never gets the request for term 2; it refuses its vote in term 3."""
-    script = Script().ask(1, 2, 2).at(5000).reconnect(1, 2).ask(1, 2, 3).vote(2, 1, 3, 0)
+    script = Script().request_vote(1, 2, 2).at(5000).reconnect(1, 2).request_vote(1, 2, 3).vote(2, 1, 3, 0)
     first, second = script.facts().elections
     assert (first.term, first.refused) == (2, ())
     assert (second.term, [refusal.voter for refusal in second.refused]) == (3, [2])

@@ -45,7 +45,7 @@ def written_by(canonical: str, cowsql: str) -> ClusterFacts:
         entries = [(entry.term, entry.type, bytes(entry.size)) for entry in message.entries]
         roles = {server.id: server.role for server in message.configuration or ()}
         script.at((message.place.time_ns - began) / MILLISECOND)
-        script.say(sender, receiver, message.name, message.fields, entries=entries, roles=roles)
+        script.send(sender, receiver, message.name, message.fields, entries=entries, roles=roles)
     return script.facts()
 
 

@@ -122,7 +122,7 @@ def test_requests_are_not_unanswered_once_the_response_connection_has_ended() ->
 
 def test_entries_that_a_follower_ignores_while_it_installs_a_snapshot_are_not_unanswered() -> None:
     script = Script().append(1, 2, 2, (0, 0)).result(2, 1, 2, 0)
-    script.say(1, 2, "InstallSnapshot", {"term": 2, "last_index": 9, "last_term": 2}, roles={1: VOTER}, data=bytes(8))
+    script.send(1, 2, "InstallSnapshot", {"term": 2, "last_index": 9, "last_term": 2}, roles={1: VOTER}, data=bytes(8))
     script.append(1, 2, 2, (2, 9), command(2)).result(2, 1, 2, 9)
     script.append(1, 2, 2, (2, 9), command(2), command(2)).result(2, 1, 2, 11)
     fact = row(script.wait(5000).append(1, 3, 2, (2, 11)).facts())
@@ -154,7 +154,7 @@ def test_capture_of_one_side_has_no_unanswered_requests() -> None:
 
 
 def test_rejection_of_a_request_from_a_past_term_is_no_catch_up() -> None:
-    script = Script().append(1, 2, 2, (2, 5), command(2)).ask(2, 3, 3).result(2, 1, 3, 0, rejected=5)
+    script = Script().append(1, 2, 2, (2, 5), command(2)).request_vote(2, 3, 3).result(2, 1, 3, 0, rejected=5)
     facts = script.facts()
     assert (row(facts).answered, facts.catch_ups) == (1, ())
 
@@ -195,7 +195,7 @@ def test_round_trip_time_splits_the_latency_between_network_and_follower() -> No
 def heartbeat(script: Script, index: int, commit: int) -> None:
     """Send server 2 a heartbeat from server 1 with the given commit index."""
     fields = {"term": 2, "prev_log_term": 2, "prev_log_index": index, "leader_commit": commit}
-    script.say(1, 2, "AppendEntries", fields)
+    script.send(1, 2, "AppendEntries", fields)
 
 
 def bounds(script: Script) -> list[tuple[float, float] | None]:
@@ -248,7 +248,7 @@ def test_majority_does_not_commit_entries_of_an_earlier_term() -> None:
     voters = change(2, {1: VOTER, 2: VOTER, 3: VOTER})
     script = Script().append(1, 2, 3, (0, 0), voters).append(1, 3, 3, (0, 0), voters).at(10).result(2, 1, 3, 1)
     script.at(20).append(1, 2, 3, (2, 1), command(3)).at(25).result(2, 1, 3, 2)
-    script.at(90).say(1, 2, "AppendEntries", {"term": 3, "prev_log_term": 3, "prev_log_index": 2, "leader_commit": 2})
+    script.at(90).send(1, 2, "AppendEntries", {"term": 3, "prev_log_term": 3, "prev_log_index": 2, "leader_commit": 2})
     assert bounds(script) == [(0.005, 0.025), (0.07, 0.09)]
 
 
@@ -322,7 +322,9 @@ def test_catch_up_does_not_end_in_a_later_term() -> None:
 
 def replaced(*, acknowledged: bool) -> ClusterFacts:
     """Server 2 has entries 1 to 4 of term 2; the leader of term 3 sends it an entry 3 of its own."""
-    script = Script().append(1, 2, 2, (0, 0), *[command(2)] * 4).result(2, 1, 2, 4).ask(3, 2, 3).vote(2, 3, 3, 1)
+    script = (
+        Script().append(1, 2, 2, (0, 0), *[command(2)] * 4).result(2, 1, 2, 4).request_vote(3, 2, 3).vote(2, 3, 3, 1)
+    )
     script.append(3, 2, 3, (2, 2), command(3))
     return (script.result(2, 3, 3, 3) if acknowledged else script).facts()
 

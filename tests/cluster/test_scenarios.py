@@ -45,7 +45,9 @@ def test_election_is_won_by_the_server_that_goes_on_to_lead_the_term() -> None:
 def test_split_vote_has_no_winner() -> None:
     """Four servers, two candidates: each has two votes of four, and the next term decides."""
     script = Script()
-    script.ask(1, 2, 2).ask(3, 4, 2).ask(1, 3, 2).ask(1, 4, 2).ask(3, 1, 2).ask(3, 2, 2)
+    script.request_vote(1, 2, 2).request_vote(3, 4, 2).request_vote(1, 3, 2).request_vote(1, 4, 2).request_vote(
+        3, 1, 2
+    ).request_vote(3, 2, 2)
     script.vote(2, 1, 2, 1).vote(4, 3, 2, 1).vote(3, 1, 2, 0).vote(4, 1, 2, 0).vote(1, 3, 2, 0).vote(2, 3, 2, 0)
     script.at(1000)
     elect(script, 3, 3, voters=(1, 2, 3, 4))
@@ -64,13 +66,15 @@ def test_split_vote_has_no_winner() -> None:
 
 
 def test_two_candidates_that_compete_for_one_voter_are_a_split_vote() -> None:
-    facts = Script().ask(1, 2, 2).ask(3, 2, 2).vote(2, 1, 2, 1).vote(2, 3, 2, 0).facts()
+    facts = Script().request_vote(1, 2, 2).request_vote(3, 2, 2).vote(2, 1, 2, 1).vote(2, 3, 2, 0).facts()
     assert elections(facts) == [(2, 1, False, (2,), "split"), (2, 3, False, (), "split")]
 
 
 def test_pre_vote_changes_no_term_and_elects_no_leader() -> None:
     script = beat(Script(), 1, 2)
-    script.at(2000).ask(2, 1, 3, pre=1).ask(2, 3, 3, pre=1).vote(1, 2, 3, 0, pre=1).vote(3, 2, 3, 0, pre=1)
+    script.at(2000).request_vote(2, 1, 3, pre=1).request_vote(2, 3, 3, pre=1).vote(1, 2, 3, 0, pre=1).vote(
+        3, 2, 3, 0, pre=1
+    )
     facts = script.facts()
     assert elections(facts) == [(3, 2, True, (), "lost")]
     assert reasons(facts) == [("pre_vote", 1, 2, "has_leader"), ("pre_vote", 3, 2, "has_leader")]
@@ -80,31 +84,33 @@ def test_pre_vote_changes_no_term_and_elects_no_leader() -> None:
 
 def test_pre_vote_round_is_won_when_the_real_one_follows() -> None:
     script = Script()
-    script.ask(1, 2, 2, pre=1).ask(1, 3, 2, pre=1).vote(2, 1, 2, 1, pre=1).vote(3, 1, 2, 1, pre=1)
+    script.request_vote(1, 2, 2, pre=1).request_vote(1, 3, 2, pre=1).vote(2, 1, 2, 1, pre=1).vote(3, 1, 2, 1, pre=1)
     facts = elect(script, 1, 2).facts()
     assert elections(facts) == [(2, 1, True, (2, 3), "won"), (2, 1, False, (2, 3), "won")]
 
 
 def test_refused_pre_vote_is_lost_although_a_transfer_follows_in_the_same_term() -> None:
     script = beat(Script(), 1, 2).at(2000)
-    script.ask(2, 1, 3, pre=1).ask(2, 3, 3, pre=1).vote(1, 2, 3, 0, pre=1).vote(3, 2, 3, 0, pre=1)
-    beat(script, 1, 2).say(1, 2, "TimeoutNow", {"term": 2, "last_log_index": 1, "last_log_term": 1})
-    script.ask(2, 1, 3, disrupt=1).ask(2, 3, 3, disrupt=1).vote(1, 2, 3, 1).vote(3, 2, 3, 1)
+    script.request_vote(2, 1, 3, pre=1).request_vote(2, 3, 3, pre=1).vote(1, 2, 3, 0, pre=1).vote(3, 2, 3, 0, pre=1)
+    beat(script, 1, 2).send(1, 2, "TimeoutNow", {"term": 2, "last_log_index": 1, "last_log_term": 1})
+    script.request_vote(2, 1, 3, disrupt=1).request_vote(2, 3, 3, disrupt=1).vote(1, 2, 3, 1).vote(3, 2, 3, 1)
     facts = beat(script, 2, 3).facts()
     assert elections(facts) == [(3, 2, True, (), "lost"), (3, 2, False, (1, 3), "won")]
 
 
 def test_unanswered_election_is_abandoned_or_still_open_at_the_end() -> None:
-    script = Script().ask(1, 2, 2).ask(1, 3, 2)
+    script = Script().request_vote(1, 2, 2).request_vote(1, 3, 2)
     assert elections(script.facts()) == [(2, 1, False, (), "unknown")]
-    script.at(1500).ask(1, 2, 3).ask(1, 3, 3)
+    script.at(1500).request_vote(1, 2, 3).request_vote(1, 3, 3)
     assert elections(script.facts()) == [(2, 1, False, (), "abandoned"), (3, 1, False, (), "unknown")]
 
 
 def test_queued_requests_are_matched_with_their_responses_in_order() -> None:
     """Server 1 campaigned in terms 3 to 5 while 2 was away, and 3 led term 4. Each response has its own request."""
     script = beat(Script(), 3, 4, voters=(2, 3)).at(1000)
-    script.ask(1, 2, 3).ask(1, 2, 4).ask(1, 2, 5).vote(2, 1, 4, 0).vote(2, 1, 4, 0).vote(2, 1, 4, 0)
+    script.request_vote(1, 2, 3).request_vote(1, 2, 4).request_vote(1, 2, 5).vote(2, 1, 4, 0).vote(2, 1, 4, 0).vote(
+        2, 1, 4, 0
+    )
     facts = script.facts()
     assert [(e.term, [r.reason for r in e.refused]) for e in facts.elections] == [
         (3, ["stale_term"]),
@@ -115,30 +121,30 @@ def test_queued_requests_are_matched_with_their_responses_in_order() -> None:
 
 def test_returning_voter_refuses_older_terms_and_grants_newer_ones() -> None:
     """Server 2 is in term 3 by its own campaign when it answers server 1's requests, one of which came earlier."""
-    script = Script().ask(1, 2, 2).ask(2, 1, 3).ask(1, 2, 3).ask(1, 2, 4)
+    script = Script().request_vote(1, 2, 2).request_vote(2, 1, 3).request_vote(1, 2, 3).request_vote(1, 2, 4)
     facts = script.vote(2, 1, 3, 0).vote(2, 1, 3, 0).vote(2, 1, 4, 1).facts()
     answers = {e.term: (e.granted, [r.voter for r in e.refused]) for e in facts.elections if e.candidate == 1}
     assert answers == {2: ((), [2]), 3: ((), [2]), 4: ((2,), [])}
 
 
 def test_lost_response_does_not_shift_later_responses() -> None:
-    script = Script().ask(1, 2, 2, pre=1).kill(2).at(1500).ask(1, 2, 2, pre=1).vote(2, 1, 2, 1, pre=1)
+    script = Script().request_vote(1, 2, 2, pre=1).kill(2).at(1500).request_vote(1, 2, 2, pre=1).vote(2, 1, 2, 1, pre=1)
     assert [(e.granted, e.outcome) for e in script.facts().elections] == [((), "abandoned"), ((2,), "unknown")]
 
 
 REFUSALS: dict[str, Callable[[Script], Script]] = {
-    "has_leader": lambda s: beat(s, 1, 2).at(900).ask(3, 2, 3).vote(2, 3, 2, 0),
-    "already_voted": lambda s: s.ask(1, 2, 2).vote(2, 1, 2, 1).ask(3, 2, 2).vote(2, 3, 2, 0),
-    "stale_term": lambda s: s.ask(1, 2, 5).vote(2, 1, 5, 1).ask(3, 2, 4).vote(2, 3, 5, 0),
+    "has_leader": lambda s: beat(s, 1, 2).at(900).request_vote(3, 2, 3).vote(2, 3, 2, 0),
+    "already_voted": lambda s: s.request_vote(1, 2, 2).vote(2, 1, 2, 1).request_vote(3, 2, 2).vote(2, 3, 2, 0),
+    "stale_term": lambda s: s.request_vote(1, 2, 5).vote(2, 1, 5, 1).request_vote(3, 2, 4).vote(2, 3, 5, 0),
     "log_behind": lambda s: (
         s.append(1, 2, 2, (1, 1), command(2))
         .result(2, 1, 2, 2)
         .kill(1)
-        .ask(2, 3, 3, (2, 2))
-        .ask(3, 2, 4, (1, 1))
+        .request_vote(2, 3, 3, (2, 2))
+        .request_vote(3, 2, 4, (1, 1))
         .vote(2, 3, 4, 0)
     ),
-    "unknown": lambda s: s.ask(3, 2, 2).vote(2, 3, 2, 0),
+    "unknown": lambda s: s.request_vote(3, 2, 2).vote(2, 3, 2, 0),
 }
 
 
@@ -152,24 +158,26 @@ def test_refusal_reason_is_inferred_from_the_messages(reason: str) -> None:
 
 
 def test_granted_pre_vote_does_not_count_as_a_vote() -> None:
-    script = Script().ask(1, 2, 3, pre=1).vote(2, 1, 3, 1, pre=1).ask(3, 2, 3).vote(2, 3, 3, 0)
+    script = Script().request_vote(1, 2, 3, pre=1).vote(2, 1, 3, 1, pre=1).request_vote(3, 2, 3).vote(2, 3, 3, 0)
     assert reasons(script.facts()) == [("request_vote", 2, 3, "unknown")]
 
 
 def test_having_a_leader_is_no_reason_to_refuse_during_a_transfer() -> None:
     """No voter refuses a request with the transfer flag because it has a leader."""
-    facts = beat(Script(), 1, 2).ask(2, 3, 3, disrupt=1).vote(3, 2, 2, 0).facts()
+    facts = beat(Script(), 1, 2).request_vote(2, 3, 3, disrupt=1).vote(3, 2, 2, 0).facts()
     assert reasons(facts) == [("request_vote", 3, 2, "unknown")]
 
 
 def test_deposed_leader_that_campaigns_has_no_leader() -> None:
     """It requested pre-votes, so it no longer leads. Its refusal of another pre-vote must have a different reason."""
-    script = beat(Script(), 1, 2).at(500).ask(1, 2, 3, pre=1).ask(2, 1, 3, pre=1).vote(1, 2, 3, 0, pre=1)
+    script = (
+        beat(Script(), 1, 2).at(500).request_vote(1, 2, 3, pre=1).request_vote(2, 1, 3, pre=1).vote(1, 2, 3, 0, pre=1)
+    )
     assert reasons(script.facts()) == [("pre_vote", 1, 2, "unknown")]
 
 
 def test_delayed_refusal_is_explained_by_its_term_alone() -> None:
-    script = beat(Script(), 1, 2).at(500).ask(2, 3, 3, pre=1).at(3000).vote(3, 2, 3, 0, pre=1)
+    script = beat(Script(), 1, 2).at(500).request_vote(2, 3, 3, pre=1).at(3000).vote(3, 2, 3, 0, pre=1)
     assert reasons(script.facts()) == [("pre_vote", 3, 2, "unknown")]
 
 
@@ -181,19 +189,19 @@ def test_election_cause_reflects_how_the_leader_was_lost(kill: bool, cause: str)
     script = beat(Script(), 1, 2)
     if kill:
         script.kill(1)
-    facts = script.at(1500).ask(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).facts()
+    facts = script.at(1500).request_vote(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).facts()
     assert [(e.candidate, e.cause, e.outcome) for e in facts.elections] == [(2, cause, "won")]
 
 
 def test_leader_that_lost_its_quorum_campaigns_with_an_unknown_cause() -> None:
-    facts = elect(Script(), 1, 2).at(2000).ask(1, 2, 3).facts()
+    facts = elect(Script(), 1, 2).at(2000).request_vote(1, 2, 3).facts()
     assert [(e.term, e.cause) for e in facts.elections] == [(2, "start"), (3, "unknown")]
 
 
 def test_later_campaign_of_a_candidate_that_missed_the_first_leader_is_not_the_cluster_start() -> None:
-    script = Script().ask(3, 1, 2).ask(3, 2, 2)
+    script = Script().request_vote(3, 1, 2).request_vote(3, 2, 2)
     elect(script.at(500), 1, 3, voters=(1, 2))
-    facts = script.at(2000).ask(3, 1, 3).facts()
+    facts = script.at(2000).request_vote(3, 1, 3).facts()
     assert [(e.term, e.candidate, e.cause) for e in facts.elections] == [
         (2, 3, "start"),
         (3, 1, "start"),
@@ -202,22 +210,36 @@ def test_later_campaign_of_a_candidate_that_missed_the_first_leader_is_not_the_c
 
 
 def test_later_campaign_of_a_transfer_target_is_not_attributed_to_the_transfer() -> None:
-    script = transfer(Script()).ask(2, 1, 3, disrupt=1).vote(1, 2, 3, 1).append(2, 1, 3, (1, 1)).at(4000).ask(2, 1, 4)
+    script = (
+        transfer(Script())
+        .request_vote(2, 1, 3, disrupt=1)
+        .vote(1, 2, 3, 1)
+        .append(2, 1, 3, (1, 1))
+        .at(4000)
+        .request_vote(2, 1, 4)
+    )
     assert [(e.term, e.cause) for e in script.facts().elections[1:]] == [(3, "transfer"), (4, "unknown")]
 
 
 def test_a_refusal_after_the_candidate_became_a_follower_decides_nothing() -> None:
     """Server 4 could not be reached until server 3 led the term."""
-    script = Script().ask(2, 1, 3, pre=1).vote(1, 2, 3, 0, pre=1)
-    script.at(300).ask(3, 1, 3).vote(1, 3, 3, 1).append(3, 2, 3, (1, 1)).result(2, 3, 3, 1)
-    script.at(400).ask(2, 4, 3, pre=1).vote(4, 2, 3, 0, pre=1)
+    script = Script().request_vote(2, 1, 3, pre=1).vote(1, 2, 3, 0, pre=1)
+    script.at(300).request_vote(3, 1, 3).vote(1, 3, 3, 1).append(3, 2, 3, (1, 1)).result(2, 3, 3, 1)
+    script.at(400).request_vote(2, 4, 3, pre=1).vote(4, 2, 3, 0, pre=1)
     first = script.facts().elections[0]
     assert (first.candidate, first.requests, [refusal.voter for refusal in first.refused]) == (2, (1, 4), [1])
     assert first.seconds == pytest.approx(0.001)
 
 
 def test_requests_that_were_queued_together_are_one_round() -> None:
-    script = Script().ask(1, 2, 2, pre=1).ask(1, 2, 2, pre=1).ask(1, 2, 2, pre=1).at(1000).ask(1, 2, 2, pre=1)
+    script = (
+        Script()
+        .request_vote(1, 2, 2, pre=1)
+        .request_vote(1, 2, 2, pre=1)
+        .request_vote(1, 2, 2, pre=1)
+        .at(1000)
+        .request_vote(1, 2, 2, pre=1)
+    )
     assert [(e.term, len(e.requests)) for e in script.facts().elections] == [(2, 1), (2, 1)]
 
 
@@ -225,14 +247,14 @@ def test_requests_that_were_queued_together_are_one_round() -> None:
 
 
 def test_jump_over_uncaptured_terms_is_one_term_change() -> None:
-    facts = elect(Script(), 1, 6).at(1000).ask(2, 3, 8).vote(3, 2, 8, 1).append(2, 3, 8, (1, 1)).facts()
+    facts = elect(Script(), 1, 6).at(1000).request_vote(2, 3, 8).vote(3, 2, 8, 1).append(2, 3, 8, (1, 1)).facts()
     assert [c for c in changes(facts) if c[1] is not None] == [(2, 6, 8, "election"), (3, 6, 8, "vote_request")]
 
 
 def test_term_changes_are_caused_by_what_the_server_received() -> None:
     script = elect(Script(), 1, 2).at(1000)
     script.append(1, 2, 2, (1, 1)).result(2, 1, 3, 0)  # 2 reports that it is already in term 3
-    script.ask(1, 2, 4).vote(2, 1, 4, 1).append(1, 3, 4, (1, 1)).result(3, 1, 4, 1)
+    script.request_vote(1, 2, 4).vote(2, 1, 4, 1).append(1, 3, 4, (1, 1)).result(3, 1, 4, 1)
     assert [c for c in changes(script.facts()) if c[1] is not None] == [
         (2, 2, 3, "unknown"),
         (1, 2, 4, "election"),
@@ -245,22 +267,24 @@ def test_term_changes_are_caused_by_what_the_server_received() -> None:
     script = (
         Script()
         .result(3, 1, 1, 0)
-        .say(1, 3, "InstallSnapshot", {"term": 2, "last_index": 9, "last_term": 2}, roles=THREE)
+        .send(1, 3, "InstallSnapshot", {"term": 2, "last_index": 9, "last_term": 2}, roles=THREE)
     )
     assert (3, 1, 2, "snapshot") in changes(script.result(3, 1, 2, 9).facts())
 
 
 def test_voter_that_refused_adopts_the_term_from_the_new_leader() -> None:
     """It kept its leader and its term, and the candidate won without it."""
-    script = elect(Script(), 1, 2).at(1000).ask(3, 2, 3).vote(2, 3, 2, 0).append(3, 2, 3, (1, 1)).result(2, 3, 3, 1)
+    script = (
+        elect(Script(), 1, 2).at(1000).request_vote(3, 2, 3).vote(2, 3, 2, 0).append(3, 2, 3, (1, 1)).result(2, 3, 3, 1)
+    )
     assert (2, 2, 3, "append_entries") in changes(script.facts())
 
 
 def test_late_message_does_not_lower_a_term() -> None:
     """A message that was queued for server 3 in term 2 arrives after its sender has reached term 3."""
-    script = elect(Script(), 1, 2, voters=(1, 2)).at(500).ask(2, 1, 3).vote(1, 2, 3, 1)
+    script = elect(Script(), 1, 2, voters=(1, 2)).at(500).request_vote(2, 1, 3).vote(1, 2, 3, 1)
     script.append(2, 1, 3, (1, 1)).result(1, 2, 3, 1)
-    facts = script.at(900).append(1, 3, 2, (1, 1)).ask(1, 3, 2).result(3, 1, 3, 0, rejected=1).facts()
+    facts = script.at(900).append(1, 3, 2, (1, 1)).request_vote(1, 3, 2).result(3, 1, 3, 0, rejected=1).facts()
     assert [(c.server, c.old, c.new) for c in facts.term_changes if c.server == 1] == [(1, None, 2), (1, 2, 3)]
     old = facts.leaders[0]
     assert (old.term, old.leader, old.ended_by) == (2, 1, "step_down")
@@ -269,7 +293,7 @@ def test_late_message_does_not_lower_a_term() -> None:
 
 def test_queued_messages_of_a_replaced_leader_do_not_extend_its_leadership() -> None:
     script = elect(Script(), 1, 2).at(1000)
-    script.ask(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1)
+    script.request_vote(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1)
     script.append(1, 3, 2, (1, 1)).result(3, 1, 3, 1, rejected=1)
     facts = script.facts()
     assert leaders(facts) == [(2, 1, "new_leader"), (3, 2, "capture_end")]
@@ -285,11 +309,11 @@ def test_two_leaders_of_one_term_are_both_listed() -> None:
 
 
 ENDS: dict[str, Callable[[Script], Script]] = {
-    "new_leader": lambda s: s.at(1000).ask(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)),
-    "step_down": lambda s: s.at(1000).ask(2, 1, 3).vote(1, 2, 3, 1).append(2, 1, 3, (1, 1)),
-    "connection_lost": lambda s: s.wait(50).kill(1).at(2000).ask(2, 3, 3),
+    "new_leader": lambda s: s.at(1000).request_vote(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)),
+    "step_down": lambda s: s.at(1000).request_vote(2, 1, 3).vote(1, 2, 3, 1).append(2, 1, 3, (1, 1)),
+    "connection_lost": lambda s: s.wait(50).kill(1).at(2000).request_vote(2, 3, 3),
     "capture_end": lambda s: s.at(500).result(2, 1, 2, 1),
-    "unknown": lambda s: s.at(30_000).ask(2, 3, 3, pre=1),
+    "unknown": lambda s: s.at(30_000).request_vote(2, 3, 3, pre=1),
 }
 
 
@@ -306,20 +330,20 @@ def test_reset_before_the_next_message_of_a_leader_does_not_end_its_leadership()
     script.kill(2)
     for time in range(200, 900, 50):
         script.at(time).append(1, 3, 2, (1, 1)).result(3, 1, 2, 1)
-    facts = script.at(3000).ask(3, 2, 3).vote(2, 3, 3, 1).append(3, 2, 3, (1, 1)).facts()
+    facts = script.at(3000).request_vote(3, 2, 3).vote(2, 3, 3, 1).append(3, 2, 3, (1, 1)).facts()
     assert facts.leaders[0].ended_by == "new_leader"
 
 
 def test_message_delayed_by_the_network_is_no_sign_of_life() -> None:
     """The leader's connections are reset at 200 ms. The message that arrives 50 ms later was sent before that."""
     script = beat(elect(Script(), 1, 2).wait(100), 1, 2).at(200).kill(2)
-    facts = script.at(250).append(1, 3, 2, (1, 1)).at(3000).ask(3, 2, 3).facts()
+    facts = script.at(250).append(1, 3, 2, (1, 1)).at(3000).request_vote(3, 2, 3).facts()
     assert facts.leaders[0].ended_by == "connection_lost"
 
 
 def test_leaderless_period_runs_from_the_last_message_of_one_leader_to_the_first_of_the_next() -> None:
     script = elect(Script(), 1, 2)  # its AppendEntries are at 4 and 5 ms
-    script.kill(1).at(1500).ask(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1))
+    script.kill(1).at(1500).request_vote(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1))
     gaps = [(milliseconds(gap.first), milliseconds(gap.last)) for gap in script.facts().leaderless]
     assert gaps == [(0, 4), (5, 1502)]
 
@@ -359,14 +383,14 @@ def test_canonical_follower_that_cannot_write_rejects_the_first_entry() -> None:
 
 def snapshot(script: Script, last: tuple[int, int] = (2, 100), size: int = 4096, cut: int = 0, term: int = 2) -> Script:
     fields = {"term": term, "last_term": last[0], "last_index": last[1], "conf_index": 1}
-    return script.say(1, 2, "InstallSnapshot", fields, roles=THREE, data=bytes(size), cut=cut)
+    return script.send(1, 2, "InstallSnapshot", fields, roles=THREE, data=bytes(size), cut=cut)
 
 
 SNAPSHOTS: dict[str, Callable[[Script], Script]] = {
     "installed": lambda s: snapshot(s).wait(7).result(2, 1, 2, 100),
     "already_had": lambda s: snapshot(s.append(1, 2, 2, (2, 100)).result(2, 1, 2, 100)).result(2, 1, 2, 100),
     "refused": lambda s: snapshot(s).result(2, 1, 2, 0, rejected=100),
-    "cut": lambda s: snapshot(s, cut=1000).kill(1).at(3000).ask(2, 3, 3),
+    "cut": lambda s: snapshot(s, cut=1000).kill(1).at(3000).request_vote(2, 3, 3),
     "unanswered": lambda s: snapshot(s).at(2000).append(1, 3, 2, (2, 100)),
     "in_progress": lambda s: snapshot(s),
 }
@@ -397,7 +421,7 @@ def test_snapshot_is_unnecessary_when_later_entries_had_already_arrived() -> Non
 
 def test_snapshot_is_unnecessary_when_its_receiver_sent_the_last_entry_as_leader() -> None:
     script = Script().append(2, 1, 2, (2, 99), command(2)).result(1, 2, 2, 100)
-    script.ask(1, 2, 3, (2, 100)).vote(2, 1, 3, 1)
+    script.request_vote(1, 2, 3, (2, 100)).vote(2, 1, 3, 1)
     (fact,) = snapshot(script, term=3).result(2, 1, 3, 100).facts().snapshots
     assert fact.outcome == "already_had"
 
@@ -439,13 +463,20 @@ def test_refused_snapshot_of_an_old_leader_is_a_rejection() -> None:
 
 
 def test_transfer_is_done_when_its_target_leads() -> None:
-    script = transfer(Script()).ask(2, 1, 3, disrupt=1).ask(2, 3, 3, disrupt=1).vote(3, 2, 3, 1)
+    script = transfer(Script()).request_vote(2, 1, 3, disrupt=1).request_vote(2, 3, 3, disrupt=1).vote(3, 2, 3, 1)
     (fact,) = script.append(2, 1, 3, (1, 1)).facts().transfers
     assert (fact.leader, fact.target, fact.term, fact.outcome, fact.seconds) == (1, 2, 2, "done", 0.004)
 
 
 def test_transfer_fails_when_its_target_does_not_win() -> None:
-    script = transfer(Script()).ask(2, 1, 3, disrupt=1).vote(1, 2, 3, 0).at(3000).ask(1, 3, 4).vote(3, 1, 4, 1)
+    script = (
+        transfer(Script())
+        .request_vote(2, 1, 3, disrupt=1)
+        .vote(1, 2, 3, 0)
+        .at(3000)
+        .request_vote(1, 3, 4)
+        .vote(3, 1, 4, 1)
+    )
     (fact,) = script.append(1, 3, 4, (1, 1)).facts().transfers
     assert (fact.outcome, fact.seconds) == ("failed", None)
 
@@ -458,8 +489,8 @@ def test_transfer_is_ignored_when_its_target_does_nothing() -> None:
 
 
 def test_ignored_transfer_is_not_completed_by_the_next_one() -> None:
-    script = transfer(Script()).at(5000).say(1, 2, "TimeoutNow", {"term": 2, "last_log_index": 1, "last_log_term": 1})
-    script.ask(2, 1, 3, disrupt=1).vote(1, 2, 3, 1).append(2, 1, 3, (1, 1)).at(9000).result(1, 2, 3, 1)
+    script = transfer(Script()).at(5000).send(1, 2, "TimeoutNow", {"term": 2, "last_log_index": 1, "last_log_term": 1})
+    script.request_vote(2, 1, 3, disrupt=1).vote(1, 2, 3, 1).append(2, 1, 3, (1, 1)).at(9000).result(1, 2, 3, 1)
     assert [(fact.outcome, fact.seconds) for fact in script.facts().transfers] == [("ignored", None), ("done", 0.003)]
 
 
@@ -525,9 +556,9 @@ def test_server_identified_late_is_reported_once() -> None:
     facts = script.facts()
     assert [server.name for server in facts.servers] == ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
     assert [leadership.leader for leadership in facts.leaders] == ["10.0.0.1"]
-    script.at(500).ask(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1).result(3, 2, 3, 1)
+    script.at(500).request_vote(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1).result(3, 2, 3, 1)
     fields = {"term": 3, "last_term": 2, "last_index": 100, "conf_index": 1}
-    script.say(2, 1, "InstallSnapshot", fields, roles=THREE, data=bytes(100))
+    script.send(2, 1, "InstallSnapshot", fields, roles=THREE, data=bytes(100))
     facts = script.facts()
     assert [(server.name, server.addresses, server.roles) for server in facts.servers] == [
         (id_, (address(id_),), ("voter",)) for id_ in (1, 2, 3)
@@ -563,7 +594,7 @@ def test_connections_of_one_server_on_a_shared_host_are_merged_by_its_vote_reque
     script = Script(handshakes=False, host="127.0.0.1")
     for receiver in (1, 3):
         script.result(2, receiver, 2, 1).result(2, receiver, 2, 1).result(2, receiver, 2, 1)
-    facts = script.at(900).ask(2, 1, 3).ask(2, 3, 3).facts()
+    facts = script.at(900).request_vote(2, 1, 3).request_vote(2, 3, 3).facts()
     (known,) = (server for server in facts.servers if server.name == 2)
     assert known.first_seen is not None
     assert milliseconds(known.first_seen) == 0

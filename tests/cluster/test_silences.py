@@ -43,7 +43,7 @@ def test_follower_that_hangs_to_the_end_is_silent_until_the_last_request() -> No
 
 def test_vote_request_ends_the_silence_of_a_follower() -> None:
     script = beat(beat(Script(), 0, 1000, 2, 3), 1000, 6000, 3)
-    (silence,) = silences(script.ask(2, 3, 3, pre=1))
+    (silence,) = silences(script.request_vote(2, 3, 3, pre=1))
     assert silence.ended is not None
 
 
@@ -60,7 +60,7 @@ def test_follower_is_not_silent_without_requests() -> None:
 def test_follower_that_installs_a_snapshot_is_not_silent() -> None:
     script = beat(Script(), 0, 1000, 2, 3)
     snapshot = {"term": 2, "last_index": 9, "last_term": 2, "conf_index": 1}
-    script.say(1, 2, "InstallSnapshot", snapshot, roles={1: VOTER, 2: VOTER, 3: VOTER}, data=bytes(1000))
+    script.send(1, 2, "InstallSnapshot", snapshot, roles={1: VOTER, 2: VOTER, 3: VOTER}, data=bytes(1000))
     script = beat(script, 1010, 6000, 3).result(2, 1, 2, 9)
     assert not silences(beat(script, 6010, 9000, 2, 3))
 

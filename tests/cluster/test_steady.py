@@ -202,25 +202,25 @@ def scenes(draw: st.DrawFn) -> list[Step]:
     term, index = draw(st.integers(1, 3)), draw(st.integers(0, 4))
     variant = draw(st.sampled_from([2, 4, 4, 4, 5, 6, 9, 22, 26]))
 
-    def say(name: str, sender: int, receiver: int, **fields: int) -> Step:
+    def send(name: str, sender: int, receiver: int, **fields: int) -> Step:
         late = draw(st.sampled_from([0, 0, 0, -4, 5]))
         return name, sender, receiver, {"term": term, **fields}, variant, late
 
-    append = say("AppendEntries", one, other, prev_log_index=index, prev_log_term=term)
-    result = say("AppendEntriesResult", other, one, last_log_index=index)
+    append = send("AppendEntries", one, other, prev_log_index=index, prev_log_term=term)
+    result = send("AppendEntriesResult", other, one, last_log_index=index)
     last = {"last_log_index": index, "last_log_term": draw(st.integers(1, term))}
     flags = {"pre_vote": draw(st.integers(0, 1))}
-    ask = say("RequestVote", one, other, candidate_id=one, **last, **flags)
+    ask = send("RequestVote", one, other, candidate_id=one, **last, **flags)
     kinds: list[list[Step]] = [
         [append, result] * 3,
         [append] * 3,
         [result] * 2,
-        [append, say("AppendEntriesResult", other, one, last_log_index=0, rejected=index)],
-        [say("InstallSnapshot", one, other, last_index=index), result, result],
-        [ask, say("RequestVoteResult", other, one, vote_granted=draw(st.integers(0, 1)), **flags)],
+        [append, send("AppendEntriesResult", other, one, last_log_index=0, rejected=index)],
+        [send("InstallSnapshot", one, other, last_index=index), result, result],
+        [ask, send("RequestVoteResult", other, one, vote_granted=draw(st.integers(0, 1)), **flags)],
         [ask],
-        [say("open", one, other)],
-        [say("close", one, other)],
+        [send("open", one, other)],
+        [send("close", one, other)],
     ]
     return draw(st.sampled_from(kinds))
 
@@ -281,14 +281,14 @@ def replicate(script: Script, first: int, last: int) -> Script:
 
 def test_snapshot_of_acknowledged_entries_is_unnecessary() -> None:
     script = replicate(Script(), 1, 20)
-    script.say(1, 2, "InstallSnapshot", {"term": 2, "last_index": 18, "last_term": 2}, roles={1: VOTER}, data=bytes(8))
+    script.send(1, 2, "InstallSnapshot", {"term": 2, "last_index": 18, "last_term": 2}, roles={1: VOTER}, data=bytes(8))
     facts = script.result(2, 1, 2, 20).facts()
     assert [snapshot.outcome for snapshot in facts.snapshots] == ["already_had"]
 
 
 def test_snapshot_is_installed_when_a_steady_result_reaches_its_last_entry() -> None:
     script = replicate(Script(), 1, 5)
-    script.say(1, 2, "InstallSnapshot", {"term": 2, "last_index": 18, "last_term": 2}, roles={1: VOTER}, data=bytes(8))
+    script.send(1, 2, "InstallSnapshot", {"term": 2, "last_index": 18, "last_term": 2}, roles={1: VOTER}, data=bytes(8))
     facts = script.result(2, 1, 2, 5).result(2, 1, 2, 5).result(2, 1, 2, 18).facts()
     assert [snapshot.outcome for snapshot in facts.snapshots] == ["installed"]
 
@@ -296,9 +296,9 @@ def test_snapshot_is_installed_when_a_steady_result_reaches_its_last_entry() -> 
 def test_follower_that_received_on_a_new_connection_did_not_lose_its_leader() -> None:
     """The leader's connection broke and it opened another, so the follower's election is due to missing heartbeats."""
     script = replicate(Script(), 1, 5).kill(1)
-    script = replicate(script, 6, 10).wait(5000).ask(2, 1, 3)
+    script = replicate(script, 6, 10).wait(5000).request_vote(2, 1, 3)
     assert [election.cause for election in script.facts().elections] == ["heartbeats_absent"]
-    script = replicate(Script(), 1, 10).kill(1).wait(5000).ask(2, 3, 3)
+    script = replicate(Script(), 1, 10).kill(1).wait(5000).request_vote(2, 3, 3)
     assert [election.cause for election in script.facts().elections] == ["connection_lost"]
 
 

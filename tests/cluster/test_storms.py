@@ -18,7 +18,7 @@ def failing(rounds: int, *, heartbeat_ms: int, retry_ms: int) -> Script:
     for term in range(2, 2 + rounds):
         script.wait(retry_ms)
         for voter in (1, 3):
-            script.ask(2, voter, term).vote(voter, 2, term, 0)
+            script.request_vote(2, voter, term).vote(voter, 2, term, 0)
     return script
 
 

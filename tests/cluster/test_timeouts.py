@@ -59,7 +59,7 @@ def test_busy_leader_that_pauses_longer_than_c_raft_allows_has_the_default_of_dq
 def test_isolated_server_with_long_pauses_has_the_default_of_dqlite(rounds_ms: tuple[int, ...]) -> None:
     script = Script("c-0.18.0", handshakes=False)
     for time in rounds_ms:
-        script.at(time).ask(1, 2, 5, pre=1)
+        script.at(time).request_vote(1, 2, 5, pre=1)
     assert script.facts().election_timeout_seconds == 3
 
 

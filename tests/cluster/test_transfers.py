@@ -38,12 +38,12 @@ def demoted() -> Script:
 
 def ahead() -> Script:
     """Server 2 voted for 3 in term 3, without the old leader's knowledge."""
-    return handed_over(led().at(500).ask(3, 2, 3, (0, 0)).vote(2, 3, 3, 0))
+    return handed_over(led().at(500).request_vote(3, 2, 3, (0, 0)).vote(2, 3, 3, 0))
 
 
 def answers_are_missing() -> Script:
     """The target reveals nothing about its log: only its vote is captured."""
-    script = Script().ask(1, 2, 2).vote(2, 1, 2, 1).append(1, 2, 2, (1, 1))
+    script = Script().request_vote(1, 2, 2).vote(2, 1, 2, 1).append(1, 2, 2, (1, 1))
     return handed_over(script.append(1, 2, 2, (1, 1), command(2)), 2)
 
 
@@ -92,13 +92,13 @@ def test_much_later_leadership_of_the_target_is_not_due_to_the_transfer() -> Non
 
 
 def campaigned(pre: int = 0) -> Script:
-    return handed_over(led()).ask(2, 1, 3, disrupt=1, pre=pre).ask(2, 3, 3, disrupt=1, pre=pre)
+    return handed_over(led()).request_vote(2, 1, 3, disrupt=1, pre=pre).request_vote(2, 3, 3, disrupt=1, pre=pre)
 
 
 def outvoted() -> Script:
     """Both other servers have entry 2 of term 2, but the target does not."""
     script = led().append(1, 3, 2, (1, 1), command(2)).result(3, 1, 2, 2)
-    script = handed_over(script, 2).ask(2, 1, 3, disrupt=1).ask(2, 3, 3, disrupt=1)
+    script = handed_over(script, 2).request_vote(2, 1, 3, disrupt=1).request_vote(2, 3, 3, disrupt=1)
     return script.vote(3, 2, 3, 0).vote(1, 2, 3, 0).at(4000)
 
 
@@ -126,7 +126,9 @@ def test_queued_messages_do_not_mean_that_the_old_leader_kept_leading() -> None:
 
 
 def test_another_server_may_be_elected_instead() -> None:
-    script = campaigned().at(2500).ask(3, 1, 4).vote(1, 3, 4, 1).append(3, 1, 4, (1, 1)).at(4000).result(1, 3, 4, 1)
+    script = (
+        campaigned().at(2500).request_vote(3, 1, 4).vote(1, 3, 4, 1).append(3, 1, 4, (1, 1)).at(4000).result(1, 3, 4, 1)
+    )
     assert (transfer(script).outcome, transfer(script).reason) == ("failed", "other_leader")
 
 

@@ -57,7 +57,7 @@ def gaps(facts: ClusterFacts) -> list[tuple[float, float]]:
 
 def followers_answer() -> Script:
     """Servers 2 and 3 respond to leader 1 in term 2 from 1 to 5 seconds, but its own messages are not captured."""
-    script = Script().ask(2, 3, 1, pre=1).vote(3, 2, 1, 0, pre=1)
+    script = Script().request_vote(2, 3, 1, pre=1).vote(3, 2, 1, 0, pre=1)
     for second in range(1, 6):
         script.at(1000 * second).result(2, 1, 2, 1).result(3, 1, 2, 1)
     return script
@@ -95,7 +95,9 @@ def test_response_in_the_term_of_a_known_leader_proves_no_second_leader() -> Non
 
 
 def test_messages_of_one_server_do_not_show_other_leaders() -> None:
-    script = Script().ask(2, 1, 2).ask(2, 3, 2).at(3000).append(2, 1, 4, (1, 1)).append(2, 3, 4, (1, 1))
+    script = (
+        Script().request_vote(2, 1, 2).request_vote(2, 3, 2).at(3000).append(2, 1, 4, (1, 1)).append(2, 3, 4, (1, 1))
+    )
     assert (gaps(script.facts()), unknown(script.facts())) == ([], [(0, 3000, "one_sender")])
 
 
@@ -111,13 +113,13 @@ def at_the_leader() -> Script:
 
 
 def test_capture_at_an_isolated_server_cannot_rule_out_a_new_leader() -> None:
-    script = at_the_leader().at(9000).ask(1, 2, 3, pre=1)
+    script = at_the_leader().at(9000).request_vote(1, 2, 3, pre=1)
     facts = beat(script.at(9500), 1, 4).facts()
     assert unknown(facts)[0] == (5, 9500, "one_place")
 
 
 def test_vote_request_to_the_capturing_server_shows_that_there_is_no_leader() -> None:
-    script = at_the_leader().at(2000).ask(2, 1, 3).vote(1, 2, 3, 1).append(2, 1, 3, (1, 1))
+    script = at_the_leader().at(2000).request_vote(2, 1, 3).vote(1, 2, 3, 1).append(2, 1, 3, (1, 1))
     assert (gaps(script.facts())[1], unknown(script.facts())) == ((5, 2002), [])
 
 
@@ -125,7 +127,7 @@ def test_vote_request_repeated_after_three_to_six_seconds_shows_no_leader_in_bet
     """That is the range of dqlite's election timeout."""
     script = at_the_leader()
     for milliseconds_ in (4000, 8500, 13000, 17500):
-        script.at(milliseconds_).ask(2, 1, 3, pre=1)
+        script.at(milliseconds_).request_vote(2, 1, 3, pre=1)
     facts = script.at(18000).append(2, 1, 3, (1, 1)).facts()
     assert (gaps(facts)[1:], unknown(facts)) == ([(5, 18000)], [])
 
@@ -136,29 +138,29 @@ def test_two_of_four_peers_must_request_votes_to_rule_out_a_leader(asking: tuple
     script = elect(Script(), 1, 2, voters=(1, 2, 3, 4, 5)).kill(1)
     for second in range(1, 5):
         for server in asking:
-            script.at(1000 * second).ask(server, 1, 3, pre=1)
+            script.at(1000 * second).request_vote(server, 1, 3, pre=1)
     facts = script.at(4500).append(2, 1, 3, (1, 1)).facts()
     assert (gaps(facts)[1:], unknown(facts)) == (([(11, 4500)], []) if known else ([], [(11, 4500, "one_place")]))
 
 
 def test_capture_with_traffic_between_peers_would_show_a_new_leader() -> None:
     """Server 3 once requested 2's vote, so the capture covers the traffic between them."""
-    script = Script().ask(3, 2, 1, pre=1).vote(2, 3, 1, 0, pre=1)
-    script = elect(script.at(100), 1, 2).kill(1).at(9000).ask(1, 2, 3, pre=1)
+    script = Script().request_vote(3, 2, 1, pre=1).vote(2, 3, 1, 0, pre=1)
+    script = elect(script.at(100), 1, 2).kill(1).at(9000).request_vote(1, 2, 3, pre=1)
     facts = beat(script.at(9500), 1, 4).facts()
     assert (gaps(facts)[1], unknown(facts)) == ((105, 9500), [])
 
 
 def test_two_servers_cannot_have_a_hidden_leader() -> None:
-    script = elect(Script(), 1, 2, voters=(1, 2)).kill(1).at(9000).ask(1, 2, 3, pre=1)
+    script = elect(Script(), 1, 2, voters=(1, 2)).kill(1).at(9000).request_vote(1, 2, 3, pre=1)
     facts = beat(script.at(9500), 1, 4, voters=(1, 2)).facts()
     assert unknown(facts) == []
 
 
 def test_server_that_acknowledged_entries_before_it_campaigns_had_a_leader() -> None:
-    facts = Script().result(2, 1, 2, 5).at(3000).ask(2, 1, 3, pre=1).ask(2, 3, 3, pre=1).facts()
+    facts = Script().result(2, 1, 2, 5).at(3000).request_vote(2, 1, 3, pre=1).request_vote(2, 3, 3, pre=1).facts()
     assert [election.cause for election in facts.elections] == ["unknown"]
-    assert [election.cause for election in Script().ask(2, 1, 3, pre=1).facts().elections] == ["start"]
+    assert [election.cause for election in Script().request_vote(2, 1, 3, pre=1).facts().elections] == ["start"]
 
 
 # Parts of real captures

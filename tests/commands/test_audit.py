@@ -27,7 +27,7 @@ HEALTHY = "s1-5n-cowsql-0.22.1.node3.pcap"
 TLS = "tls13-cowsql-0.22.1.pcap"
 FAIL_ON = ("error", "warning", "note", "never")
 DOCS = ROOT / "docs"
-UNSURE = Script(handshakes=False).ask(2, 1, 5).result(2, 1, 4, 2).ask(1, 2, 6)
+UNSURE = Script(handshakes=False).request_vote(2, 1, 5).result(2, 1, 4, 2).request_vote(1, 2, 6)
 """Server 2 sends term 5 and then term 4. Only its own vote request identifies it."""
 
 

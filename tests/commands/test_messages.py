@@ -237,7 +237,7 @@ def test_the_hash_is_the_sha256_of_the_payload() -> None:
     entries = [command(2, size) for size in sizes]
     script = Script().append(1, 2, 2, (1, 1), *entries, change(2, {1: VOTER})).append(1, 2, 2, (2, 5))
     data = bytes(range(256)) * 10
-    script.say(1, 2, "InstallSnapshot", {"term": 2, "last_index": 1}, roles={1: VOTER}, data=data)
+    script.send(1, 2, "InstallSnapshot", {"term": 2, "last_index": 1}, roles={1: VOTER}, data=data)
     payload = bytes(sum(sizes)) + wire.encode_configuration([wire.ConfigurationServer(1, "10.0.0.1:9001", VOTER)])
     found = [m.payload_sha256 for m in messages(script.packets(), hash_payload=True)]
     assert found[0] == hashlib.sha256(payload).hexdigest()
@@ -356,11 +356,11 @@ def test_refusals_and_rejections_are_red() -> None:
 
 
 def test_a_line_summarizes_its_message(tmp_path: Path) -> None:
-    script = Script().ask(2, 1, 3, (2, 7), pre=1).ask(2, 1, 3, (2, 7), disrupt=1).vote(1, 2, 3, 0)
+    script = Script().request_vote(2, 1, 3, (2, 7), pre=1).request_vote(2, 1, 3, (2, 7), disrupt=1).vote(1, 2, 3, 0)
     script.append(2, 1, 3, (2, 7), command(3, 100), command(3, 2000)).result(1, 2, 3, 5, rejected=7)
     fields = {"term": 3, "last_index": 7, "last_term": 2}
-    script.say(2, 1, "InstallSnapshot", fields, roles={1: VOTER, 2: 0}, data=bytes(65536))
-    script.say(2, 1, "TimeoutNow", {"term": 3, "last_log_index": 9, "last_log_term": 3})
+    script.send(2, 1, "InstallSnapshot", fields, roles={1: VOTER, 2: 0}, data=bytes(65536))
+    script.send(2, 1, "TimeoutNow", {"term": 3, "last_log_index": 9, "last_log_term": 3})
     file = tmp_path / "all.pcap"
     file.write_bytes(pcap(script.packets()))
     done = run("messages", str(file))
@@ -379,7 +379,7 @@ def test_a_line_summarizes_its_message(tmp_path: Path) -> None:
 
 def test_a_pipe_is_read_without_lookahead() -> None:
     """Server 1 has sent nothing when the first line is printed, so it is shown by host."""
-    script = Script().ask(2, 1, 3).vote(1, 2, 3, 1).ask(2, 1, 4)
+    script = Script().request_vote(2, 1, 3).vote(1, 2, 3, 1).request_vote(2, 1, 4)
     done = run("messages", "-", stdin=pcap(script.packets()))
     assert [line.split()[2:5] for line in done.lines[1:]] == [
         ["2", ">", "10.0.0.1"],

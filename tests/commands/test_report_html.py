@@ -106,7 +106,7 @@ def test_consecutive_elections_share_a_ladder_without_duplicates(tmp_path: Path)
     for round_ in range(5):
         script.at(600 * round_)
         for voter in (2, 3):
-            script.ask(1, voter, 2 + round_, (1, 1))
+            script.request_vote(1, voter, 2 + round_, (1, 1))
         for voter in (2, 3):
             script.vote(voter, 1, 2 + round_, 0)
     capture, page = tmp_path / "rounds.pcap", tmp_path / "page.html"
@@ -121,7 +121,7 @@ def test_a_candidate_without_responses_has_its_id_in_the_ladder(tmp_path: Path) 
     """The capture starts after the handshakes, so only its vote requests identify it."""
     script = Script(handshakes=False)
     for term in range(2, 6):
-        script.at(1000 * term).ask(1, 2, term).ask(1, 3, term)
+        script.at(1000 * term).request_vote(1, 2, term).request_vote(1, 3, term)
     capture, page = tmp_path / "capture.pcap", tmp_path / "page.html"
     capture.write_bytes(pcap(*script.packets()))
     assert run("report", "--port", "9001", "--html", str(page), str(capture)).code == 0

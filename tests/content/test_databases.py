@@ -129,7 +129,7 @@ def test_wal_of_a_snapshot_belongs_to_the_database(tmp_path: Path) -> None:
         main, wal = file.read_bytes(), (tmp_path / "db-wal").read_bytes()
     assert wal
     snapshot = dqlite.encode_snapshot([dqlite.Database("db", main, wal)])
-    script = Script().say(1, 2, "InstallSnapshot", {"term": 1, "last_index": 9, "last_term": 1}, data=snapshot)
+    script = Script().send(1, 2, "InstallSnapshot", {"term": 1, "last_index": 9, "last_term": 1}, data=snapshot)
     assert image(contents(script.packets())) == checkpointed(main, wal) != main
 
 
@@ -172,7 +172,7 @@ def test_recreated_cluster_has_its_own_databases() -> None:
 
 def _snapshot(script: Script, index: int, *files: dqlite.Database, follower: int = 2) -> Script:
     fields = {"term": 1, "last_index": index, "last_term": 1}
-    return script.say(1, follower, "InstallSnapshot", fields, data=dqlite.encode_snapshot(files))
+    return script.send(1, follower, "InstallSnapshot", fields, data=dqlite.encode_snapshot(files))
 
 
 def test_database_that_a_later_snapshot_lacks_is_deleted() -> None:
@@ -228,7 +228,7 @@ def test_uncommitted_entries_take_linear_time(new_terms: bool) -> None:
         for index in range(1, count + 1):
             term = index if new_terms else 1
             fields = {"term": term, "prev_log_index": index - 1, "prev_log_term": 1, "leader_commit": 1}
-            script.say(1, 2, "AppendEntries", fields, entries=[(1, 1, bytes(8))])
+            script.send(1, 2, "AppendEntries", fields, entries=[(1, 1, bytes(8))])
         builder = ContentBuilder()
         batches = Dissection(script.packets(), **builder.reading).batches()
         return sum(growth.steps(partial(builder.feed, batch)) for batch in batches)

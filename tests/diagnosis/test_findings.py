@@ -570,7 +570,7 @@ def test_a_leaderless_period_ends_although_packets_were_dropped_just_before_the_
     """Leader 1 is killed at once. Server 2 requests votes every second, and leads from 20 s."""
     script = Script().append(1, 2, 2, (1, 1)).append(1, 3, 2, (1, 1)).result(2, 1, 2, 1).result(3, 1, 2, 1).kill(1)
     for term in range(3, 20):
-        script.at(1000 * term).ask(2, 3, term).vote(3, 2, term, term == 19)
+        script.at(1000 * term).request_vote(2, 3, term).vote(3, 2, term, term == 19)
     last = script.packets()[-1]
     script.at(20_000).append(2, 3, 19, (1, 1)).result(3, 2, 19, 1)
     items = script.packets()

@@ -56,7 +56,7 @@ def troubled(seed: int) -> Script:
                 script.wait(500).append(1, 2, term, (1, 1))
         elif happens == 3:
             term += 1
-            script.ask(1, 2, term).vote(2, 1, term, 1)
+            script.request_vote(1, 2, term).vote(2, 1, term, 1)
         elif happens == 4:
             script.kill(random.randint(1, 2)).wait(random.choice([10, 1500, 5000]))
         else:

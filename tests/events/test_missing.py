@@ -87,7 +87,7 @@ def test_a_cut_off_server_is_not_back_during_tcp_backoff() -> None:
     """The next retransmission would come after 25.4 seconds."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 25_000)
     for time in range(2000, 25_000, 500):
-        script.at(time).ask(2, 3, 2, pre=1)
+        script.at(time).request_vote(2, 3, 2, pre=1)
     reported_so_far = emitted(script, *opened(500), *unacknowledged(1000, times=7))
     assert reported_so_far == [("server_missing", (2, "cut_off"), 1000)]
 
@@ -96,16 +96,16 @@ def test_a_silent_server_is_not_back_because_one_attempt_to_reach_it_was_abandon
     """The leader stops retransmitting, and its ARP requests get no reply."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 25_000)
     for time in range(2000, 5000, 500):
-        script.at(time).ask(2, 3, 2, pre=1)
+        script.at(time).request_vote(2, 3, 2, pre=1)
     asked = [(time, arp(1, "10.0.0.1", "10.0.0.2")) for time in (12_000, 13_000, 14_000)]
     assert emitted(script, *opened(500), *unacknowledged(1000), *asked) == [("server_missing", (2, "cut_off"), 1000)]
 
 
 def test_a_gone_server_is_not_back_before_the_next_retransmission() -> None:
     """Server 2 sends again at 7.5 seconds, but the leader's next attempt, at 13.6, fails too."""
-    script = without_server_2(beat(Script().ask(2, 3, 2, pre=1), 0, 1000, 2, 3), 1000, 14_000)
+    script = without_server_2(beat(Script().request_vote(2, 3, 2, pre=1), 0, 1000, 2, 3), 1000, 14_000)
     for time in range(7500, 14_000, 500):
-        script.at(time).ask(2, 3, 2, pre=1)
+        script.at(time).request_vote(2, 3, 2, pre=1)
     assert emitted(script, *opened(500), *unacknowledged(1000, times=7)) == [("server_missing", (2, "gone"), 1000)]
 
 
@@ -126,7 +126,7 @@ def test_quorum_is_lost_when_the_last_leader_is_silent_and_back_when_enough_vote
     script = beat(Script(), 0, 1000, 2, 3).at(1000).kill(2).kill(3)
     attempts = refused(*range(1200, 15_000, 500))
     to_3 = [(time, frame.replace(b"\x0a\x00\x00\x02", b"\x0a\x00\x00\x03")) for time, frame in attempts]
-    script.at(15_000).ask(1, 2, 3).vote(2, 1, 3, 1)
+    script.at(15_000).request_vote(1, 2, 3).vote(2, 1, 3, 1)
     for time in range(15_100, 18_000, 100):
         script.at(time).append(1, 2, 3, (1, 1)).result(2, 1, 3, 1)
     found = [event for event in emitted(script, *attempts, *to_3) if str(event[0]).startswith("quorum")]

@@ -26,7 +26,7 @@ def churn(changes: int, interval_ms: int = 10) -> Script:
     for number in range(changes):
         fields = {"term": 2, "prev_log_term": 2, "prev_log_index": number + 1, "leader_commit": number + 1}
         entry = change(2, {1: VOTER, 2: VOTER, 3: VOTER if number % 2 else SPARE})
-        script.wait(interval_ms).say(1, 2, "AppendEntries", fields, entries=[entry]).result(2, 1, 2, number + 2)
+        script.wait(interval_ms).send(1, 2, "AppendEntries", fields, entries=[entry]).result(2, 1, 2, number + 2)
     return script
 
 

@@ -71,13 +71,13 @@ def test_a_lost_leadership_ends_as_soon_as_another_begins() -> None:
     """A term has at most one leader (Raft paper, section 5.2), so there is no need to wait for the previous one."""
     script = Script().append(1, 2, 2, (1, 1), command(2)).append(1, 3, 2, (1, 1), command(2))
     script.result(2, 1, 2, 2).result(3, 1, 2, 2).kill(1).wait(200)
-    script.ask(2, 3, 3, (2, 2)).vote(3, 2, 3, 1).append(2, 3, 3, (2, 2))
+    script.request_vote(2, 3, 3, (2, 2)).vote(3, 2, 3, 1).append(2, 3, 3, (2, 2))
     assert leader_events(script) == [("leader", 2, 1), ("leader", 3, 2), ("leader_ended", 2, 1)]
 
 
 def test_a_leader_that_sends_just_before_its_successor_has_not_returned() -> None:
     script = Script().append(1, 2, 2, (1, 1), command(2)).result(2, 1, 2, 2)
-    script.at(2010).append(1, 2, 2, (2, 2)).ask(3, 2, 3, (2, 2)).vote(2, 3, 3, 1).append(3, 2, 3, (2, 2))
+    script.at(2010).append(1, 2, 2, (2, 2)).request_vote(3, 2, 3, (2, 2)).vote(2, 3, 3, 1).append(3, 2, 3, (2, 2))
     assert leader_events(script) == [("leader", 2, 1), ("leader", 3, 3), ("leader_ended", 2, 1)]
 
 
@@ -155,7 +155,7 @@ def described(found: Iterable[ClusterEvent]) -> list[tuple[object, ...]]:
 @pytest.mark.parametrize("refusals", [0, 1])
 def test_a_slow_transfer_is_not_reported_as_failed(refusals: int) -> None:
     """The old leader keeps sending until the target has its votes, and one voter may refuse."""
-    script = handed_over(led()).ask(2, 1, 3, disrupt=1).ask(2, 3, 3, disrupt=1)
+    script = handed_over(led()).request_vote(2, 1, 3, disrupt=1).request_vote(2, 3, 3, disrupt=1)
     for _ in range(refusals):
         script.wait(1).vote(1, 2, 3, 0)
     for _ in range(8):

@@ -111,7 +111,7 @@ def test_payloads_are_skipped_before_any_message_is_dropped() -> None:
         process_pair() as both,
         open_processes([both.connecting], ring_size=1 << 20) as capture,
     ):
-        both.say(HELLO, *[LARGE] * 30)
+        both.send(HELLO, *[LARGE] * 30)
         both.close()
         events = list(Dissection(capture))
     messages = [event for event in events if isinstance(event, Message)]
@@ -127,11 +127,11 @@ def test_a_connection_that_opens_while_the_ring_is_full_is_read_afterwards() -> 
         process_pair() as new,
         open_processes([busy.connecting, new.connecting], ring_size=1 << 16) as capture,
     ):
-        busy.say(HELLO, *[HEARTBEAT] * 300)
-        new.say(HELLO)
+        busy.send(HELLO, *[HEARTBEAT] * 300)
+        new.send(HELLO)
         events = iter(Dissection(capture))
         next(event for event in events if isinstance(event, Diagnostic) and event.kind == "dropped")
-        new.say(HEARTBEAT, HEARTBEAT)
+        new.send(HEARTBEAT, HEARTBEAT)
         capture.stop()
         assert sum(isinstance(event, Message) and event.stream.handshake is None for event in events) == 2
 
@@ -147,7 +147,7 @@ def test_a_backlog_at_the_deadline_is_reported_as_dropped(source: str, monkeypat
         else:
             capture = open_interfaces(["lo"]) if source == "interface" else open_processes([both.connecting])
         with capture:
-            both.say(HELLO, *[LARGE] * 100)
+            both.send(HELLO, *[LARGE] * 100)
             capture.stop()
             reported = sum(drop.size or 0 for drop in drops(capture.blocks()))
     assert capture.frame < 100

@@ -109,7 +109,7 @@ def test_live_reads_a_process_and_serves_metrics_after_the_file_has_become_unrea
             try:
                 assert "serving metrics at" in live.stderr.readline()
                 os.unlink(private)
-                both.say(HELLO, HEARTBEAT)
+                both.send(HELLO, HEARTBEAT)
                 wait_for("the message in the metrics", lambda: 'message="AppendEntries"' in _metrics())
             finally:
                 live.terminate()

@@ -102,7 +102,7 @@ def test_unobserved_state_is_listed_as_unknown() -> None:
 
 def test_refused_vote_with_a_lower_term_changes_no_term() -> None:
     """A voter that knows a leader refuses and keeps its term (thesis 4.2.3)."""
-    script = cluster().ask(3, 2, 7, (2, 2)).vote(2, 3, 2, 0)
+    script = cluster().request_vote(3, 2, 7, (2, 2)).vote(2, 3, 2, 0)
     lines = trace(script)
     (*_, answer) = of(lines, "SendRequestVoteResponse", 2)
     assert (answer["state"]["term"], answer["state"]["vote"], answer["msg"]["reject"]) == (2, "1", True)
@@ -111,16 +111,16 @@ def test_refused_vote_with_a_lower_term_changes_no_term() -> None:
 
 
 def test_pre_votes_are_left_out() -> None:
-    script = Script().ask(1, 2, 2, pre=1).vote(2, 1, 2, 1, pre=1).ask(1, 2, 2).vote(2, 1, 2, 1)
+    script = Script().request_vote(1, 2, 2, pre=1).vote(2, 1, 2, 1, pre=1).request_vote(1, 2, 2).vote(2, 1, 2, 1)
     assert Counter(name for name, _ in events(trace(script)))["SendRequestVoteRequest"] == 1
-    old = Script("c-0.9.21").ask(1, 2, 2, pre=1).vote(2, 1, 2, 1).ask(1, 2, 2).vote(2, 1, 2, 1)
+    old = Script("c-0.9.21").request_vote(1, 2, 2, pre=1).vote(2, 1, 2, 1).request_vote(1, 2, 2).vote(2, 1, 2, 1)
     counts = Counter(name for name, _ in events(trace(old)))
     assert (counts["SendRequestVoteRequest"], counts["SendRequestVoteResponse"]) == (1, 1)
 
 
 def test_queued_request_is_received_only_when_its_receiver_has_its_term() -> None:
     """The old leader continues in its term while a request with a higher term is in flight to it."""
-    script = cluster().ask(2, 1, 3, (2, 2)).append(1, 3, 2, (2, 2)).vote(1, 2, 3, 1)
+    script = cluster().request_vote(2, 1, 3, (2, 2)).append(1, 3, 2, (2, 2)).vote(1, 2, 3, 1)
     names = events(trace(script))
     request = names.index(("ReceiveRequestVoteRequest", "1"))
     assert names[request - 1] == ("SendAppendEntriesRequest", "1")
@@ -141,7 +141,7 @@ def test_a_leader_whose_election_was_not_captured_does_not_start_as_a_follower()
 
 def test_commit_index_of_leader_and_follower() -> None:
     fields = {"term": 2, "prev_log_index": 2, "prev_log_term": 2, "leader_commit": 2}
-    script = cluster().append(1, 3, 2, (2, 2)).say(1, 2, "AppendEntries", fields).result(2, 1, 2, 2)
+    script = cluster().append(1, 3, 2, (2, 2)).send(1, 2, "AppendEntries", fields).result(2, 1, 2, 2)
     lines = trace(script)
     (commit,) = of(lines, "Commit", 1)
     assert commit["state"]["commit"] == 2
@@ -163,7 +163,7 @@ def test_configurations_are_changed_by_leaders_and_applied_with_the_acknowledgem
 
 def test_snapshot_is_a_request_with_its_last_index() -> None:
     fields = {"term": 2, "last_index": 40, "last_term": 2, "conf_index": 1}
-    script = cluster().say(1, 2, "InstallSnapshot", fields, roles={1: VOTER, 2: VOTER}, data=bytes(8))
+    script = cluster().send(1, 2, "InstallSnapshot", fields, roles={1: VOTER, 2: VOTER}, data=bytes(8))
     lines = trace(script.result(2, 1, 2, 40))
     *_, sent = of(lines, "SendAppendEntriesRequest", 1)
     assert (sent["msg"]["type"], sent["msg"]["entries"]) == ("MsgSnap", 40)
@@ -173,7 +173,7 @@ def test_snapshot_is_a_request_with_its_last_index() -> None:
 
 def test_clusters_in_one_capture_are_kept_apart() -> None:
     """The same servers on other addresses are another cluster, though their ids are the same."""
-    other = Script(host="10.9.9.9").ask(1, 2, 9).vote(2, 1, 9, 1).append(1, 2, 9, (1, 1), command(9))
+    other = Script(host="10.9.9.9").request_vote(1, 2, 9).vote(2, 1, 9, 1).append(1, 2, 9, (1, 1), command(9))
     packets = sorted([*cluster().packets(), *other.packets()], key=lambda packet: packet.time_ns)
     numbered = [packet._replace(frame=number) for number, packet in enumerate(packets, 1)]
     file = io.StringIO()

@@ -81,7 +81,7 @@ def test_a_snapshot_with_a_gap_has_no_digest(missing: int) -> None:
     """A snapshot of 4000 bytes in three segments, the first with the header. One is lost or truncated."""
     fields = {"term": 1, "last_index": 1, "last_term": 1, "conf_index": 1}
     script = Script().append(1, 2, 1, (1, 1))
-    script.say(1, 2, "InstallSnapshot", fields, roles={1: 1}, data=b"snapshot" * 500).append(1, 2, 1, (1, 1))
+    script.send(1, 2, "InstallSnapshot", fields, roles={1: 1}, data=b"snapshot" * 500).append(1, 2, 1, (1, 1))
     packets = script.packets()
     target = [packet for packet in packets if len(packet.data) > 150][missing]
     without = [packet for packet in packets if packet is not target]

@@ -30,7 +30,7 @@ def test_the_output_file_is_private_and_names_its_processes() -> None:
         file = folder / "clear.pcapng"
         process_id, name = int(both.connecting), Path(f"/proc/{both.connecting}/comm").read_text()[:-1]
         with live("--process", both.connecting, "--write", str(file)) as process:
-            both.say(HELLO, HEARTBEAT)
+            both.send(HELLO, HEARTBEAT)
             assert "server 7 connected to" in line_with(process, "connected")
             both.close()
             process.wait(timeout=60)
@@ -82,7 +82,7 @@ def test_an_unmatched_process_name_is_the_reason_for_an_unknown_state() -> None:
 )
 def test_live_says_why_a_process_may_have_yielded_nothing(traffic: Sequence[bytes], reason: str | None) -> None:
     with networks.new_namespace(), process_pair() as both, live("--process", both.connecting) as process:
-        both.say(*traffic)
+        both.send(*traffic)
         process.terminate()
         _, errors = process.communicate(timeout=60)
     assert reason in errors if reason else errors == ""

@@ -52,7 +52,7 @@ def messages(found: Collection[Event]) -> list[Message]:
 
 def test_joined_packets_carry_messages_and_measure_the_network() -> None:
     with process_pair() as both, open_both(["lo"], [both.connecting]) as capture:
-        both.say(HELLO, HEARTBEAT, HEARTBEAT)
+        both.send(HELLO, HEARTBEAT, HEARTBEAT)
         with suppress(ConnectionRefusedError):
             socket.create_connection(("127.0.0.1", OTHER_PORT))
         both.close()
@@ -67,10 +67,10 @@ def test_joined_packets_carry_messages_and_measure_the_network() -> None:
 
 def test_a_preexisting_connection_is_matched_to_its_packets() -> None:
     with process_pair() as both:
-        both.say(HELLO, HEARTBEAT)
+        both.send(HELLO, HEARTBEAT)
         with open_both(["lo"], [both.accepting]) as capture:
             for _ in range(3):
-                both.say(HEARTBEAT)
+                both.send(HEARTBEAT)
                 time.sleep(BEAT_SECONDS)
             both.close()
             found = events(capture)
@@ -82,10 +82,10 @@ def test_a_preexisting_connection_is_matched_to_its_packets() -> None:
 def test_rapid_messages_are_matched_to_their_own_packets() -> None:
     """They all have the same length, so many alignments are possible."""
     with process_pair() as both:
-        both.say(HELLO, HEARTBEAT)
+        both.send(HELLO, HEARTBEAT)
         with open_both(["lo"], [both.accepting]) as capture:
             for _ in range(8):
-                both.say(HEARTBEAT)
+                both.send(HEARTBEAT)
                 time.sleep(BEAT_SECONDS / 10)
             both.close()
             found = messages(events(capture))
@@ -96,10 +96,10 @@ def test_requests_of_a_preexisting_client_stay_separate() -> None:
     """Several requests are needed to identify a client, and they are held until then."""
     statements = [encode_request("EXEC_SQL", {"database": 0, "sql": f"UPDATE t SET v = {v}"}) for v in range(8)]
     with process_pair() as both:
-        both.say(SQL)
+        both.send(SQL)
         with open_both(["lo"], [both.accepting], clients=True) as capture:
             for statement in statements:
-                both.say(statement)
+                both.send(statement)
                 time.sleep(BEAT_SECONDS / 10)
             both.close()
             Timer(0.5, capture.stop).start()
@@ -110,7 +110,7 @@ def test_requests_of_a_preexisting_client_stay_separate() -> None:
 
 def test_traffic_that_crosses_no_interface_comes_from_the_process_alone() -> None:
     with process_pair() as both, open_both(["lo"], [both.connecting], [OTHER_PORT]) as capture:
-        both.say(HELLO, HEARTBEAT, HEARTBEAT)
+        both.send(HELLO, HEARTBEAT, HEARTBEAT)
         both.close()
         reported = messages(events(capture))
     assert [message.header for message in reported] == [HEADER, HEADER]

@@ -128,7 +128,7 @@ def _visit(
     timed = [(now + step, data) for step, data in enumerate(connection.opening())]
     sent = [0, 0]
 
-    def say(side: int, data: bytes, flags: int) -> None:
+    def send(side: int, data: bytes, flags: int) -> None:
         nonlocal now
         now += choice.randrange(500_000, 3_000_000)
         packet = (connection.data, connection.reply)[side](sent[side], data, flags)
@@ -136,12 +136,12 @@ def _visit(
         timed.append((now, packet))
 
     for side, data in exchange.handshake():
-        say(side, data, PSH)
+        send(side, data, PSH)
     for _ in range(10 * seconds):
-        say(0, exchange.write(0, bytes(200)), PSH)
-        say(1, exchange.write(1, bytes(choice.randrange(500, 4000))), PSH)
+        send(0, exchange.write(0, bytes(200)), PSH)
+        send(1, exchange.write(1, bytes(choice.randrange(500, 4000))), PSH)
         now += SECOND // 10 - 4_000_000
-    say(0, b"", FIN)
+    send(0, b"", FIN)
     return timed
 
 

@@ -68,7 +68,7 @@ def dialogue(script: Script, rounds: int = 40) -> Script:
         fields = {"term": 2, "prev_log_term": term, "prev_log_index": last, "leader_commit": last}
         last += len(entries)
         for follower in (2, 3):
-            script.at(100 + number * 100 + follower / 100).say(1, follower, "AppendEntries", fields, entries=entries)
+            script.at(100 + number * 100 + follower / 100).send(1, follower, "AppendEntries", fields, entries=entries)
             script.at(101 + number * 100 + follower / 100).result(follower, 1, 2, last)
     return script
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 def cluster() -> Script:
     """Server 1 is elected in term 2 by both others, and sends them one entry, which both acknowledge."""
     script = Script()
-    script.ask(1, 2, 2).vote(2, 1, 2, 1).ask(1, 3, 2).vote(3, 1, 2, 1)
+    script.request_vote(1, 2, 2).vote(2, 1, 2, 1).request_vote(1, 3, 2).vote(3, 1, 2, 1)
     script.append(1, 2, 2, (1, 1), command(2)).append(1, 3, 2, (1, 1), command(2))
     return script.result(2, 1, 2, 2).result(3, 1, 2, 2)
 

@@ -83,7 +83,7 @@ def append(
 ) -> Script:
     """AppendEntries whose first entry has this index; all entries before it are of term 1."""
     fields = {"term": term, "prev_log_index": index - 1, "prev_log_term": int(index > 1), "leader_commit": commit}
-    return script.say(leader, follower, "AppendEntries", fields, entries=[(term, 1, data) for data in commands])
+    return script.send(leader, follower, "AppendEntries", fields, entries=[(term, 1, data) for data in commands])
 
 
 def dumps(packets: Iterable[Packet], port: int) -> list[dict[str, bytes]]:

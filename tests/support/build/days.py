@@ -78,7 +78,7 @@ class _Days(Script):
         """One voter refuses the candidate, and none does in the next term."""
         others = [server for server in SERVERS if server != leader]
         for other, granted in zip(others, (1, self._minute % 2), strict=True):
-            self.at(at).ask(leader, other, term, (self._last_term, self._last))
+            self.at(at).request_vote(leader, other, term, (self._last_term, self._last))
             self.wait(1).vote(other, leader, term, granted)
 
     def _replicate(self, leader: int, others: list[int], term: int, *entries: EntryData) -> None:
@@ -89,7 +89,7 @@ class _Days(Script):
         if entries:
             self._last, self._last_term = self._last + len(entries), term
         for other in others:
-            self.say(leader, other, "AppendEntries", fields, entries=entries)
+            self.send(leader, other, "AppendEntries", fields, entries=entries)
             self.result(other, leader, term, self._last)
 
     def _hurry(self, leader: int, others: list[int], term: int) -> None:
@@ -101,12 +101,12 @@ class _Days(Script):
     def _refuse(self, leader: int, follower: int, term: int) -> None:
         """A follower rejects entries because it lacks the previous one."""
         fields = {"term": term, "prev_log_term": term, "prev_log_index": self._last + 5}
-        self.say(leader, follower, "AppendEntries", {**fields, "leader_commit": self._committed})
+        self.send(leader, follower, "AppendEntries", {**fields, "leader_commit": self._committed})
         self.result(follower, leader, term, self._last, rejected=self._last + 5)
 
     def _install(self, leader: int, follower: int, term: int) -> None:
         fields = {"term": term, "last_index": self._committed, "last_term": term, "conf_index": self._configuration}
-        self.say(leader, follower, "InstallSnapshot", fields, roles=VOTERS, data=_SNAPSHOT)
+        self.send(leader, follower, "InstallSnapshot", fields, roles=VOTERS, data=_SNAPSHOT)
         self.result(follower, leader, term, self._last)
 
     def _scan(self, at: float) -> None:

@@ -22,7 +22,7 @@ def elect(
     """All others vote for one server, which then sends its first heartbeats and gets their results."""
     others = [voter for voter in voters if voter != leader]
     for voter in others:
-        script.ask(leader, voter, term, last)
+        script.request_vote(leader, voter, term, last)
     for voter in others:
         script.vote(voter, leader, term, 1)
     return beat(script, leader, term, last, voters)
@@ -46,7 +46,7 @@ def reasons(facts: ClusterFacts) -> list[tuple[object, ...]]:
 
 def transfer(script: Script) -> Script:
     fields = {"term": 2, "last_log_index": 1, "last_log_term": 1}
-    return elect(script, 1, 2).at(1000).say(1, 2, "TimeoutNow", fields)
+    return elect(script, 1, 2).at(1000).send(1, 2, "TimeoutNow", fields)
 
 
 def led() -> Script:
@@ -57,4 +57,4 @@ def led() -> Script:
 def handed_over(script: Script, last: int = 1) -> Script:
     """At one second, server 1 asks server 2 to take over, with a log up to index `last`."""
     fields = {"term": 2, "last_log_index": last, "last_log_term": 1 if last == 1 else 2}
-    return script.at(1000).say(1, 2, "TimeoutNow", fields)
+    return script.at(1000).send(1, 2, "TimeoutNow", fields)

@@ -409,7 +409,7 @@ class Transcript:
         channel = self._open_channel((receiver, sender) if backwards else (sender, receiver), time_ns)
         return self._add(Utterance(channel, time_ns, data, opening=opening, backwards=backwards), after)
 
-    def say(self, channel: Channel, data: bytes, time_ns: int) -> Utterance:
+    def send(self, channel: Channel, data: bytes, time_ns: int) -> Utterance:
         """Add bytes from the client of a connection."""
         return self._add(Utterance(channel, time_ns, data), None)
 
@@ -529,7 +529,7 @@ def transcript_of(packets: Sequence[Packet]) -> Transcript:
         if isinstance(event, StreamOpened):
             reader.open(event)
         elif isinstance(event, Message):
-            reader.say(event)
+            reader.send(event)
         elif isinstance(event, TransportEvent):
             reader.end(event)
     return reader.transcript()
@@ -555,7 +555,7 @@ class _Reader:
         self._handshakes[channel] = handshake
         self._add(event.stream, event.place.time_ns, self._opening(event.place.frame, handshake), opening=True)
 
-    def say(self, message: Message) -> None:
+    def send(self, message: Message) -> None:
         if message.payload is None or message.partial:
             return
         preamble = wire.encode_preamble(message.type, message.preamble.version, message.preamble.header_length)

@@ -552,12 +552,12 @@ class _Reader:
             raise statement.fail("a server cannot send to itself")
         encoded = {sender: content.encoded(sender, self._releases[sender].layout) for sender in senders}
 
-        def say(time_ns: int) -> None:
+        def send(time_ns: int) -> None:
             spec.rounds.append(
-                [(pair[1], self._talk.say(self._channel(pair, time_ns), encoded[pair[0]], time_ns)) for pair in pairs]
+                [(pair[1], self._talk.send(self._channel(pair, time_ns), encoded[pair[0]], time_ns)) for pair in pairs]
             )
 
-        self._at(times, say)
+        self._at(times, send)
 
     def _channel(self, pair: tuple[int, int], time_ns: int) -> Channel:
         channel = self._open.get(pair)

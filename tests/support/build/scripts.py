@@ -78,7 +78,7 @@ class Script:
         self._now += milliseconds
         return self
 
-    def say(
+    def send(
         self,
         sender: int,
         receiver: int,
@@ -118,24 +118,24 @@ class Script:
     def append(self, leader: int, follower: int, term: int, prev: tuple[int, int], *entries: EntryData) -> Script:
         """AppendEntries; `prev` is (term, index) of the entry before the first one."""
         fields = {"term": term, "prev_log_term": prev[0], "prev_log_index": prev[1]}
-        return self.say(leader, follower, "AppendEntries", fields, entries=entries)
+        return self.send(leader, follower, "AppendEntries", fields, entries=entries)
 
     def result(self, follower: int, leader: int, term: int, last: int, rejected: int = 0) -> Script:
         """AppendEntriesResult."""
         fields = {"term": term, "last_log_index": last, "rejected": rejected}
-        return self.say(follower, leader, "AppendEntriesResult", fields)
+        return self.send(follower, leader, "AppendEntriesResult", fields)
 
-    def ask(
+    def request_vote(
         self, candidate: int, voter: int, term: int, last: tuple[int, int] = (1, 1), *, pre: int = 0, disrupt: int = 0
     ) -> Script:
         """RequestVote; `last` is (term, index) of the candidate's last entry."""
         fields = {"term": term, "candidate_id": candidate, "last_log_term": last[0], "last_log_index": last[1]}
-        return self.say(candidate, voter, "RequestVote", {**fields, "pre_vote": pre, "disrupt_leader": disrupt})
+        return self.send(candidate, voter, "RequestVote", {**fields, "pre_vote": pre, "disrupt_leader": disrupt})
 
     def vote(self, voter: int, candidate: int, term: int, granted: int, *, pre: int = 0) -> Script:
         """RequestVoteResult."""
         fields = {"term": term, "vote_granted": granted, "pre_vote": pre}
-        return self.say(voter, candidate, "RequestVoteResult", fields)
+        return self.send(voter, candidate, "RequestVoteResult", fields)
 
     def kill(self, server: int) -> Script:
         """A server dies: all of its connections are reset."""

@@ -12,6 +12,6 @@ def storm(elections: int) -> Script:
     script = Script()
     for number in range(1, elections + 1):
         leader, voter, term = number % 3 + 1, (number + 1) % 3 + 1, number + 1
-        script.at(number * BETWEEN_MS).ask(leader, voter, term).vote(voter, leader, term, 1)
+        script.at(number * BETWEEN_MS).request_vote(leader, voter, term).vote(voter, leader, term, 1)
         script.append(leader, voter, term, (1, 1)).result(voter, leader, term, 1)
     return script

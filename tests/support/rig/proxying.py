@@ -32,7 +32,7 @@ class ProcessPair:
         assert process.stdout is not None
         self.connecting, self.accepting = process.stdout.readline().split()
 
-    def say(self, *pieces: bytes) -> None:
+    def send(self, *pieces: bytes) -> None:
         """Send pieces, and return when they have arrived."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None

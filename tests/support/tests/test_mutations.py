@@ -99,7 +99,7 @@ def test_ports_can_be_reused() -> None:
     message = wire.encode_message(table.APPEND_ENTRIES, {"term": 1})
     for time_ns in (0, 5 * MILLISECOND):
         channel = dialogue.connect(1, 2, client, server, time_ns, handshake)
-        dialogue.say(channel, message, time_ns + MILLISECOND)
+        dialogue.send(channel, message, time_ns + MILLISECOND)
         channel.ending = Ending("fin", time_ns + 2 * MILLISECOND, True)
     found = [(m.stream.number // 2, m.offset) for m in sent_items(dialogue)]
     assert found == [(0, len(handshake)), (1, len(handshake))]

@@ -26,7 +26,7 @@ BUSY = "s1-5n-cowsql-0.22.1.pcap"
 """Server 1 leads term 2, and has an entry to send whenever a heartbeat would be due."""
 
 
-def say(
+def send(
     dialogue: Transcript, sender: int, receiver: int, time_ns: int, name: str, layout: str, **fields: int
 ) -> Utterance:
     """Add a message from one server to another."""
@@ -57,9 +57,9 @@ def loses_pre_votes(dialogue: Transcript) -> Utterance:
     fields = {"term": 3, "candidate_id": 2, "last_log_index": 17, "last_log_term": 2, "pre_vote": 1}
     for number in range(1, 4):
         time_ns = begin + number * SECOND
-        asks, _ = [say(dialogue, 2, voter, time_ns, "RequestVote", "c-0.11.3", **fields) for voter in (1, 3)]
+        asks, _ = [send(dialogue, 2, voter, time_ns, "RequestVote", "c-0.11.3", **fields) for voter in (1, 3)]
         for voter in (1, 3):
-            say(dialogue, voter, 2, time_ns + MILLISECOND, "RequestVoteResult", "c-0.11.3", term=2, pre_vote=1)
+            send(dialogue, voter, 2, time_ns + MILLISECOND, "RequestVoteResult", "c-0.11.3", term=2, pre_vote=1)
     return asks
 
 
@@ -70,8 +70,8 @@ def splits_the_votes(dialogue: Transcript) -> Utterance:
     asks = []
     for candidate, other in ((2, 3), (3, 2)):
         fields = {"term": 3, "candidate_id": candidate, "last_log_index": 170, "last_log_term": 2}
-        asks += [say(dialogue, candidate, to, begin, "RequestVote", "c-0.11.3", **fields) for to in (1, other)]
-        say(dialogue, other, candidate, begin + MILLISECOND, "RequestVoteResult", "c-0.11.3", term=3)
+        asks += [send(dialogue, candidate, to, begin, "RequestVote", "c-0.11.3", **fields) for to in (1, other)]
+        send(dialogue, other, candidate, begin + MILLISECOND, "RequestVoteResult", "c-0.11.3", term=3)
     return asks[0]
 
 
@@ -83,13 +83,13 @@ def ignores_granted_pre_votes(dialogue: Transcript) -> Utterance:
     """
     begin = prolong(dialogue, 7 * SECOND)
     fields = {"candidate_id": 2, "last_log_index": 170, "last_log_term": 2}
-    say(dialogue, 2, 3, begin + SECOND, "RequestVote", "c-0.11.3", term=3, **fields)
-    say(dialogue, 3, 2, begin + 1001 * MILLISECOND, "RequestVoteResult", "c-0.11.3", term=2)
+    send(dialogue, 2, 3, begin + SECOND, "RequestVote", "c-0.11.3", term=3, **fields)
+    send(dialogue, 3, 2, begin + 1001 * MILLISECOND, "RequestVoteResult", "c-0.11.3", term=2)
     for number in range(2, 5):
         time_ns = begin + number * SECOND
-        say(dialogue, 2, 3, time_ns, "RequestVote", "c-0.11.3", term=4, pre_vote=1, **fields)
+        send(dialogue, 2, 3, time_ns, "RequestVote", "c-0.11.3", term=4, pre_vote=1, **fields)
         time_ns += MILLISECOND
-        granted = say(dialogue, 3, 2, time_ns, "RequestVoteResult", "c-0.11.3", term=2, vote_granted=1, pre_vote=1)
+        granted = send(dialogue, 3, 2, time_ns, "RequestVoteResult", "c-0.11.3", term=2, vote_granted=1, pre_vote=1)
     return granted
 
 

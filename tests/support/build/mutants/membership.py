@@ -106,17 +106,17 @@ def splits_the_cluster(dialogue: Transcript) -> Utterance:
     wait(dialogue, last, 9 * SECOND, 1, 2, 3)
     there, back = connect(dialogue, 4, 5, begin), connect(dialogue, 5, 4, begin + MILLISECOND)
     asks = {"term": 3, "candidate_id": 4, "last_log_index": 62, "last_log_term": 2}
-    say(dialogue, there, begin + 2 * MILLISECOND, "RequestVote", asks)
-    say(dialogue, back, begin + 3 * MILLISECOND, "RequestVoteResult", {"term": 3, "vote_granted": 1})
+    send(dialogue, there, begin + 2 * MILLISECOND, "RequestVote", asks)
+    send(dialogue, back, begin + 3 * MILLISECOND, "RequestVoteResult", {"term": 3, "vote_granted": 1})
     own = (3, table.CHANGE, wire.encode_configuration([server(4), server(5)]))
     request = {"term": 3, "prev_log_index": 62, "prev_log_term": 2, "leader_commit": 61}
     result = {"term": 3, "last_log_index": 63}
-    say(dialogue, there, begin + 4 * MILLISECOND, "AppendEntries", request, own)
-    say(dialogue, back, begin + 5 * MILLISECOND, "AppendEntriesResult", result)
+    send(dialogue, there, begin + 4 * MILLISECOND, "AppendEntries", request, own)
+    send(dialogue, back, begin + 5 * MILLISECOND, "AppendEntriesResult", result)
     request = {"term": 3, "prev_log_index": 63, "prev_log_term": 3, "leader_commit": 63}
     for time_ns in range(begin + BEAT, begin + 6 * SECOND, BEAT):
-        say(dialogue, there, time_ns, "AppendEntries", request)
-        answer = say(dialogue, back, time_ns + MILLISECOND, "AppendEntriesResult", result)
+        send(dialogue, there, time_ns, "AppendEntries", request)
+        answer = send(dialogue, back, time_ns + MILLISECOND, "AppendEntriesResult", result)
     return answer
 
 
@@ -144,7 +144,7 @@ def connect(dialogue: Transcript, sender: int, receiver: int, time_ns: int) -> C
     return dialogue.connect(sender, receiver, client, listener, time_ns, hello)
 
 
-def say(
+def send(
     dialogue: Transcript,
     channel: Channel,
     time_ns: int,
@@ -154,4 +154,4 @@ def say(
 ) -> Utterance:
     """Add a message from a server of `FIVE`."""
     data = wire.encode_message(table.MESSAGE_NUMBERS[name], fields, layout="w-0.22.1", entries=entries)
-    return dialogue.say(channel, data, time_ns)
+    return dialogue.send(channel, data, time_ns)

@@ -103,7 +103,7 @@ def connects_as_a_non_member(dialogue: Transcript) -> Utterance:
         "last_log_term": 1,
         "pre_vote": 1,
     }
-    dialogue.say(
+    dialogue.send(
         channel, wire.encode_message(table.REQUEST_VOTE, fields, layout="w-0.22.1"), asks.time_ns + MILLISECOND
     )
     return dialogue.opening(9, 1)
