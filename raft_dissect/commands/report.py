@@ -84,6 +84,8 @@ def run(options: argparse.Namespace) -> int:
             _print_report(filtered, report, options, run)
     for output in outputs:
         output.write(report if output.shows_all else filtered, run.clock)
+    if options.html not in (None, "-") and run.width is not None:  # only a terminal has a width
+        run.remark(f"wrote {options.html}")
     if options.parquet is not None:
         from raft_dissect.report.tabular.facts import fact_table
 

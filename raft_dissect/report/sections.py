@@ -217,6 +217,8 @@ SECTIONS: dict[str, Section] = {
         column("|snapshot", lambda fact, *_: "yes" if fact.snapshot else "no"),
         *_columns(duration, seconds="|#took"),
         _FRAME,
+        note="probes: rejected requests; matched: last index that both logs shared; behind: entries after that index; "
+        "by: how they were sent",
     ),
     "truncations": _section(
         "Log truncations",
@@ -403,6 +405,7 @@ SEALED: dict[str, Section] = {
         *_columns(estimated(size), sent_bytes="#bytes"),
         *_columns(estimated(count), connections="#opened", short_connections="#short-lived"),
         column("~active", lambda fact, page, _: f"{page.time(fact.first)} - {page.time(fact.last)}"),
+        note="opened: connections to other servers; short-lived: those that ended after a few records",
     ),
     "sealed_leaders": _section(
         "Encrypted traffic: leaders (estimated)",

@@ -117,7 +117,7 @@ def test_the_cluster_title_shows_the_fault_tolerance(missing: int, printed: str)
     condition = Condition("degraded" if away else "healthy", Quorum((0, 1, 2), True, True, away, ()), leader=1)
     known = cluster(LeaderSpan(SECOND, 1, 4))._replace(condition=condition)
     output = lines.title(known, 1, 13 * SECOND, 80).plain
-    assert output == f"leader 1, term 4 for at least 12.0 s  {3 - missing} of 3 voters up, {printed}"
+    assert output == f"leader 1, term 4 for at least 12.0 s; {3 - missing} of 3 voters up, {printed}"
 
 
 @given(

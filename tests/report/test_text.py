@@ -123,9 +123,17 @@ def test_a_finding_that_does_not_fit_on_the_terminal_gets_one_line() -> None:
     assert any("leader 10.77.0.3 hung" in line for line in lines)
 
 
+def test_the_html_page_is_named_only_on_a_terminal(tmp_path) -> None:
+    page, capture = tmp_path / "page.html", str(SITUATIONS / "tls-joined-late.pcap")
+    assert f"wrote {page}" in run_on_terminal("report", "--html", str(page), capture, columns=300).err
+    assert run("report", "--html", str(page), capture).err == ""
+
+
 def test_only_an_ongoing_finding_is_marked_as_such() -> None:
+    recurring = (Effect("restless_leadership", "Leadership changed 3 times.", (), ()),)
     for ended, is_marked in ((None, True), (at(5), False)):
-        assert ("ongoing" in " ".join(text(findings=(FINDING._replace(ended=ended),))[2:])) == is_marked
+        finding = FINDING._replace(ended=ended, effects=recurring)
+        assert ("ongoing" in " ".join(text(findings=(finding,))[2:])) == is_marked
 
 
 def test_a_terminal_shows_the_symptoms_of_a_finding_if_they_fit() -> None:

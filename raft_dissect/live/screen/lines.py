@@ -84,7 +84,7 @@ def title(cluster: ClusterPicture | None, count: int, now_ns: int, width: int) -
     if cluster is None:
         return Text("no Raft messages yet", style="bold")
     text = _leader(cluster, cluster_label(cluster, count), now_ns)
-    entries = "" if cluster.rates.entries is None else f"  {rate(cluster.rates.entries)} entries/s"
+    entries = "" if cluster.rates.entries is None else f"; {rate(cluster.rates.entries)} entries/s"
     for part in (*_members(cluster), entries):
         if len(text) + len(part) <= width:
             text.append(part, style="not bold default")
@@ -111,7 +111,7 @@ def _members(cluster: ClusterPicture) -> Iterator[str]:
     if condition is None or condition.members is None or condition.state == "unknown" or condition.members.unseen:
         return
     members = condition.members
-    yield f"  {members.up} of {counted(len(members.voters), 'voter' if members.is_known else 'server')} up"
+    yield f"; {members.up} of {counted(len(members.voters), 'voter' if members.is_known else 'server')} up"
     if members.may_fail is not None and members.surplus_voters < 0:
         yield ", quorum lost"
     elif members.may_fail is not None and condition.leader is not None:

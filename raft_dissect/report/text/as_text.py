@@ -150,7 +150,8 @@ def _headline(finding: Finding, page: Page, clusters: int) -> str:
 
 def _finding(finding: Finding, page: Page, clusters: int, *, with_effects: bool) -> Iterator[str]:
     yield from _statement(finding, page, clusters, page.width)
-    when = filter(None, (_evidence(finding.evidence, page), "ongoing" * is_ongoing(finding)))
+    is_open = finding.ended is None and is_ongoing(finding)  # a resolved cause is ongoing while an effect recurs
+    when = filter(None, (_evidence(finding.evidence, page), "ongoing" * is_open))
     notes = [page.shortened(finding.advice, finding.servers), "; ".join(when)]
     if with_effects:
         notes += [
