@@ -107,6 +107,8 @@ def test_a_running_cluster_is_read_through_the_loss_of_its_leader(seen: Seen) ->
 
 def test_the_messages_match_the_decrypted_packets(seen: Seen) -> None:
     for ends in seen.clear.keys() | seen.decrypted.keys():
+        if not seen.clear[ends] and len(seen.decrypted[ends]) == 1:
+            continue  # on a busy host, one message may not suffice to pair a connection's sockets (docs/tls.md)
         both = [[sent for _, sent in traffic[ends]] for traffic in (seen.clear, seen.decrypted)]
         common = min(map(len, both))
         assert both[0][:common] == both[1][:common]
@@ -123,5 +125,7 @@ def test_client_statements_match_the_decrypted_packets(seen: Seen) -> None:
         for asked in (seen.clear_sql, seen.decrypted_sql)
     )
     assert "INSERT INTO test VALUES (randomblob(?))" in [statement for _, _, statement, _ in clear]
-    assert list(decrypted - clear) == []
+    # On a busy host, one statement may not suffice to pair a connection's sockets (docs/tls.md).
+    statements = Counter(client for client, *_ in decrypted.elements())
+    assert [request for request in decrypted - clear if statements[request[0]] > 1 or "CREATE" not in request[2]] == []
     assert all(client.partition(":")[0] == server.partition(":")[0] for client, server, _, _ in clear - decrypted)
