@@ -262,7 +262,9 @@ def rules() -> str:
     parts = []
     for family, members in groupby(RULES, key=lambda rule: rule.family):
         parts.append(f"## {family}: {GROUPS[family]}\n")
-        parts += (f"### {rule.id} {rule.fault}\n\n*{rule.severity}*: {rule.statement}\n" for rule in members)
+        parts += (
+            f"### {rule.id} {rule.fault}\n\nRequirement (*{rule.severity}*): {rule.statement}\n" for rule in members
+        )
     return "\n".join(parts)
 
 

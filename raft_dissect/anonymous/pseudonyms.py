@@ -60,7 +60,7 @@ class Names(Protocol):
         """Map an IPv4 or IPv6 address."""
 
     def mac(self, address: bytes) -> bytes:
-        """Map a hardware address."""
+        """Return the pseudonym for a MAC address."""
 
     def advertised(self, address: bytes) -> bytes:
         """Map a server's advertised address, usually host:port, to a string of the same length."""

@@ -1,4 +1,4 @@
-"""Statements and transactions of clients, as plain values."""
+"""The result types for SQL statements and transactions."""
 
 from __future__ import annotations
 

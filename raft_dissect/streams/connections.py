@@ -30,7 +30,7 @@ def _kind_of_framer(options: FramerOptions) -> type[Framer]:
 
 
 class Connection:
-    """Two directions, and how the connection was opened and closed."""
+    """A TCP connection: its two byte streams, and how it was opened and closed."""
 
     __slots__ = (
         "again",

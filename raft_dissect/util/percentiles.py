@@ -121,7 +121,7 @@ class Histogram:
         self._highest = max(self._highest, other._highest)
 
     def _count(self, bucket: int, times: int) -> None:
-        """Add to a bucket. Must be called before `samples` is increased."""
+        """Increase the count of a histogram bucket. Must be called before `samples` is increased."""
         if self._many is None and self._few is None and self.samples:
             only = _bucket(self._lowest)
             if only != bucket:

@@ -49,7 +49,7 @@ def sentence(kind: str, fact: object) -> str:
         ("quorum_lost", VOTERS, "quorum lost: 1/3 voters reachable, 2 needed"),
         ("quorum_back", VOTERS._replace(up=2), "quorum restored: 2/3 voters reachable"),
         ("connection_unanswered", PATH, "connection attempt from server 1 to server 10.0.0.2 timed out"),
-        ("election_ended", ELECTION, "server 1 won the election for term 4; servers 2, 4 voted for it"),
+        ("election_ended", ELECTION, "server 1 won the election for term 4; servers 2 and 4 voted for it"),
         (
             "election_ended",
             SPLIT,

@@ -20,8 +20,8 @@ READABLE = Rule(
     "ENC-13",
     "Peers can decode each other's messages",
     "warning",
-    "No server sends what the receiver's release cannot decode: a 32-byte RequestVote to cowsql/raft since v0.21.0, a "
-    "version byte to canonical/raft before v0.17.1, or TimeoutNow to canonical/raft before v0.9.15.",
+    "The receiver's release can decode every message. cowsql/raft since v0.21.0 cannot decode a 32-byte RequestVote. "
+    "canonical/raft cannot decode a version byte before v0.17.1, or TimeoutNow before v0.9.15.",
     "measured with the decoder of each release",
     "Two connected servers that have each sent a message that identifies their release.",
     "Releases are identified by their wire format, and pairs with an unidentified server are skipped. Only a note if "

@@ -142,8 +142,8 @@ CONFIGURATION = Rule(
     "ENC-10",
     "Configurations are valid",
     "error",
-    "A configuration has format 1, unique nonzero ids, unique addresses, and roles from 0 to 2. Having no voter, or "
-    "wrong padding, is a warning.",
+    "A configuration has format 1, unique nonzero ids, unique addresses, and roles from 0 to 2. Invalid padding or "
+    "a lack of voters is only a warning.",
     "Raft thesis 4; observed: receivers close the connection, or abort on id 0",
     "A complete InstallSnapshot or configuration entry.",
     _SYNC,

@@ -53,7 +53,7 @@ class SteadyState:
             steady.order = 0
 
     def end(self) -> None:
-        """Flush and discard all steady streams, because another event may change the trackers' state."""
+        """Flush and reset the fast-path state of all streams, because another event may change the trackers."""
         if self._streams:
             self.flush()
             self._streams.clear()

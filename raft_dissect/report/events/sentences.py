@@ -37,7 +37,7 @@ _WORDS: dict[str, Mapping[Any, str]] = {
         "removed": "a server was removed",
         "several": "several changes",
     },
-    "election_cause": words.ELECTION_CAUSES | {"unknown": "cause unknown"},
+    "election_cause": words.ELECTION_CAUSES | {"unknown": "cause unknown", "transfer": "leadership transfer"},
     "ended_by": words.LEADER_ENDS,
     "pre_vote": {True: "pre-vote", False: "vote"},
     "reason": _REASONS,
@@ -94,7 +94,8 @@ class Sentences:
         return f"server {self._names.short(name)}"
 
     def _servers(self, names: Sequence[ServerName]) -> str:
-        return f"server{'s' * (len(names) > 1)} {', '.join(map(self._names.short, names))}"
+        *others, last = map(self._names.short, names)
+        return f"servers {', '.join(others)} and {last}" if others else f"server {last}"
 
     def _members(self, servers: Iterable[ConfigurationServer]) -> str:
         by_role: dict[str | int, list[str]] = {}
