@@ -46,7 +46,7 @@ def run(options: argparse.Namespace) -> int:
     with Printer(_BLOCK if run.reads_files else 1) as printer:
         for event in matching.events():
             if matching.chosen == 1 and not options.json:
-                printer.print(lines.head())
+                printer.print(lines.head(event))
             printer.print(line(event))
     matching.explain_empty_output()
     return run.finish()

@@ -377,6 +377,12 @@ def test_a_line_summarizes_its_message(tmp_path: Path) -> None:
     assert [line.split()[2:6] for line in done.lines[1:3]] == [["2", ">", "1", "RequestVote"]] * 2
 
 
+def test_the_header_is_aligned_with_a_server_that_is_shown_by_its_address() -> None:
+    head, line = run("messages", "-", stdin=pcap(Script().request_vote(2, 1, 3).packets())).lines
+    assert "10.0.0.1" in line
+    assert head.index("message") == line.index("RequestVote")
+
+
 def test_a_pipe_is_read_without_lookahead() -> None:
     """Server 1 has sent nothing when the first line is printed, so it is shown by host."""
     script = Script().request_vote(2, 1, 3).vote(1, 2, 3, 1).request_vote(2, 1, 4)

@@ -55,10 +55,11 @@ class MessageLines:
         self._gap = "  " if is_wide else " "
         self._digits = 6 if is_wide else 3
 
-    def head(self) -> str:
-        """Return the header line. Call this once the first message is known, since names determine column widths."""
+    def head(self, first: Message | Diagnostic) -> str:
+        """Return the header line. The names of the known servers and of those in `first` determine its widths."""
         self._names.learn_identities(self._identities)
-        names = map(self._names.short, self._identities.addresses)
+        names = [*map(self._names.short, self._identities.addresses)]
+        names += self._ends(first) if isinstance(first, Message) else ()
         self._server_width = max(map(len, names), default=1)
         name = "message".ljust(_NAME_WIDTH)
         link = "link".ljust(2 * self._server_width + 3)
@@ -70,10 +71,8 @@ class MessageLines:
         return self.message(event) if isinstance(event, Message) else self.diagnostic(event)
 
     def message(self, message: Message) -> str:
-        stream = message.stream
         self._names.learn_identities(self._identities)
-        sender = self._name(self._identities.sender(stream).id, stream.source)
-        receiver = self._name(self._identities.receiver(stream).id, stream.destination)
+        sender, receiver = self._ends(message)
         self._server_width = max(self._server_width, len(sender), len(receiver))
         fields = message.fields
         link = f"{sender:>{self._server_width}} > {receiver:<{self._server_width}}"
@@ -101,6 +100,11 @@ class MessageLines:
     def _left(self, written: str) -> int | None:
         """Return the width that remains after `written`."""
         return None if self._width is None else max(self._width - len(written), 0)
+
+    def _ends(self, message: Message) -> tuple[str, str]:
+        stream = message.stream
+        sender = self._name(self._identities.sender(stream).id, stream.source)
+        return sender, self._name(self._identities.receiver(stream).id, stream.destination)
 
     def _name(self, id_: int | None, end: Endpoint) -> str:
         return self._names.short(end.host) if id_ is None else self._names.short(id_, end.host)
