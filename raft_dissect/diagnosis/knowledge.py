@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.state.moves import old_names
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.visibility import unseen_leaders
 from raft_dissect.diagnosis.words import server, servers
@@ -44,6 +45,7 @@ def one_sided(facts: ClusterFacts) -> Iterator[Finding]:
             pair.responded
             or pair.requests < _MIN_REQUESTS
             or any(absence.server == pair.follower for absence in facts.absences)
+            or pair.follower in old_names(facts)
         ):
             continue
         yield Finding(

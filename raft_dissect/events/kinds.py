@@ -14,6 +14,7 @@ if TYPE_CHECKING:
         AddressChange,
         CatchUp,
         Election,
+        Leadership,
         PathEvent,
         ServerFact,
         ServerName,
@@ -74,6 +75,14 @@ def _election_ended(fact: Election) -> str:
     return outcome + ("; {granted} voted for it" if fact.granted else "") + "{refused}"
 
 
+def _leader_ended(fact: Leadership) -> str:
+    """A silence or a closed connection does not prove that the server lost its leadership elsewhere in the cluster."""
+    if fact.ended_by in ("new_leader", "step_down"):
+        return "{leader} is no longer leader in term {term}: {ended_by}"
+    what = "lost its connections" if fact.ended_by == "connection_lost" else "went silent"
+    return "{leader}, leader of term {term}, " + what
+
+
 def _catch_up_ended(fact: CatchUp) -> str:
     method = "by snapshot" if fact.snapshot else "{rejections}"
     took = "[ after {seconds}]"
@@ -112,8 +121,8 @@ KINDS: dict[str, Kind] = {
         topics=("logs",),
     ),
     "connection_unanswered": Kind(
-        "a connection attempt timed out",
-        "connection attempt from {sender} to {receiver} timed out",
+        "a connection attempt got neither a SYN-ACK nor a reset",
+        "connection attempt from {sender} to {receiver} got no TCP response",
         "problem",
         topics=("network",),
     ),
@@ -139,7 +148,7 @@ KINDS: dict[str, Kind] = {
     ),
     "leader_ended": Kind(
         "a leader stepped down, was replaced or went silent",
-        "{leader} is no longer leader in term {term}: {ended_by}",
+        _leader_ended,
         "problem",
     ),
     "leader_returned": Kind("a silent leader resumed sending", "{leader} resumed as leader in term {term}", "good"),

@@ -79,7 +79,7 @@ LEADER_UNKNOWN: dict[str, str] = {
     "unseen_leader": "followers respond to a leader that is not in the capture",
     "begun_midway": "a leader may have been elected before the capture",
     "one_place": "the capture is from one server, which may be cut off from the leader",
-    "voter_has_leader": "a voter follows a leader that is not in the capture",
+    "voter_has_leader": "a voter reports a leader, whose heartbeats are not in the capture",
     "unreadable": "the last leader's messages could not be decoded",
     "dropped": "the capture dropped packets",
 }

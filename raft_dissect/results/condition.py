@@ -30,7 +30,7 @@ _LEADER_UNKNOWN: dict[LeaderUnknownCause, tuple[str, str]] = {
     "unseen_leader": ("followers respond to a leader that is not in the capture", "capture both directions"),
     "begun_midway": ("the capture shows no leader and no election", "capture for longer"),
     "one_place": ("no leader is visible from this server, but the others may have one", "capture on another server"),
-    "voter_has_leader": ("a voter reports a leader that is not in the capture", "capture at that voter"),
+    "voter_has_leader": ("a voter reports a leader, whose heartbeats are not in the capture", "capture at that voter"),
     "dropped": ("the capture dropped packets", "give it more CPU time, or a larger --ring-size"),
     "unreadable": ("the last leader's messages could not be read", "capture without gaps"),
 }

@@ -44,6 +44,7 @@ from tests.support.build.scripts import VOTER, Script, change, command, configur
 from tests.support.captures import packets
 from tests.support.drive.command import run
 from tests.support.drive.runs import InBlocks, facts_of
+from tests.support.paths import SITUATIONS
 
 
 def diagnose(facts: ClusterFacts) -> tuple[Finding, ...]:
@@ -577,3 +578,8 @@ def test_a_leaderless_period_ends_although_packets_were_dropped_just_before_the_
     drop = CaptureProblem("dropped", 0, last.frame, 0, "dropped", 9, last.time_ns)
     findings = analyze([*items[: last.frame], drop, *items[last.frame :]]).findings
     assert [finding.ended is not None for finding in findings if finding.kind == "no_leader"] == [True]
+
+
+def test_the_old_address_of_a_moved_server_is_no_follower_with_uncaptured_responses() -> None:
+    findings = analyze(SITUATIONS / "member-moved.moved.pcap").findings
+    assert [finding.kind for finding in findings] == ["server_moved"]

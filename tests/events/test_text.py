@@ -9,6 +9,7 @@ from raft_dissect.cluster.facts import (
     AddressChange,
     ConfigurationFact,
     Election,
+    Leadership,
     PathEvent,
     Refusal,
     Silence,
@@ -48,7 +49,8 @@ def sentence(kind: str, fact: object) -> str:
         ("server_back", ABSENCE, "server 3 is back after 12 s"),
         ("quorum_lost", VOTERS, "quorum lost: 1/3 voters reachable, 2 needed"),
         ("quorum_back", VOTERS._replace(up=2), "quorum restored: 2/3 voters reachable"),
-        ("connection_unanswered", PATH, "connection attempt from server 1 to server 10.0.0.2 timed out"),
+        ("connection_unanswered", PATH, "connection attempt from server 1 to server 10.0.0.2 got no TCP response"),
+        ("leader_ended", Leadership(2, 1, AT, AT, "unknown"), "server 1, leader of term 2, went silent"),
         ("election_ended", ELECTION, "server 1 won the election for term 4; servers 2 and 4 voted for it"),
         (
             "election_ended",

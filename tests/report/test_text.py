@@ -104,7 +104,8 @@ def test_the_first_line_has_the_leader_and_the_fault_tolerance() -> None:
     assert status_of(leaderless) == "No leader since 00:00:02. 1/3 servers up; quorum needs 2."
     elsewhere = facts._replace(leaders=(), leader_unknown=(LeaderUnknown(at(2), at(10), "voter_has_leader"),))
     assert status_of(elsewhere) == (
-        "Leader unknown: a voter follows a leader that is not in the capture. 3/3 servers up; quorum needs 2."
+        "Leader unknown: a voter reports a leader, whose heartbeats are not in the capture. 3/3 servers up; "
+        "quorum needs 2."
     )
 
 
