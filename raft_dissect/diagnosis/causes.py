@@ -85,9 +85,8 @@ def _explains(cause: Finding, finding: Finding) -> bool:
     """Whether a finding is an effect of `cause`: it concerns the same server, and began during the cause."""
     if not set(cause.servers) & set(finding.servers):
         return False
-    if (
-        is_ongoing(finding) and finding.kind not in _RECURRING
-    ):  # never list an ongoing finding under a cause that has ended
+    # Never list an ongoing finding under a cause that has ended.
+    if is_ongoing(finding) and finding.kind not in _RECURRING:
         return cause.ended is None and finding.servers[0] in cause.servers
     if not cause.evidence or not finding.evidence:
         return True
