@@ -6,7 +6,7 @@ import sys
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import between
-from raft_dissect.cluster.state.absences import cost_leadership
+from raft_dissect.cluster.state.absences import is_hang_of_replaced_leader
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.thresholds import MIN_REFUSALS, UNANSWERED_NS
 from raft_dissect.events.certain import CertainEvent
@@ -186,7 +186,7 @@ def _lasts(absence: Absence, horizon: Horizon, facts: ClusterFacts) -> bool:
         lasting_ns = max(lasting_ns, round(2.5e9 * facts.election_timeout_seconds))
     elif absence.kind != "down" and _may_be_packet_loss(absence, facts):
         lasting_ns = _LOSS_GRACE_NS
-    elif cost_leadership(absence, facts):  # the hang is over, so no later retransmission can change its kind
+    elif is_hang_of_replaced_leader(absence, facts):  # it is over, so no later retransmission can change its kind
         lasting_ns = UNANSWERED_NS
     if absence.ended is not None:
         return absence.ended.time_ns - absence.begun.time_ns >= lasting_ns

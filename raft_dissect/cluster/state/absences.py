@@ -80,13 +80,13 @@ def _until_ns(absence: Absence) -> int:
 
 def _is_long_enough(absence: Absence, facts: ClusterFacts, end: Place) -> bool:
     least_ns = max(_LEAST_NS[absence.kind], thresholds.JUST_NOW_NS if absence.ended is None else 0)
-    if cost_leadership(absence, facts):
+    if is_hang_of_replaced_leader(absence, facts):
         least_ns = thresholds.UNANSWERED_NS  # with a short election timeout, a short stall costs the leadership
     is_certain = absence.evidence == "exited"
     return is_certain or (absence.ended or end).time_ns - absence.begun.time_ns >= least_ns
 
 
-def cost_leadership(absence: Absence, facts: ClusterFacts) -> bool:
+def is_hang_of_replaced_leader(absence: Absence, facts: ClusterFacts) -> bool:
     """Whether an absence is a leader's hang that has ended, and during which another server was elected."""
     begun, ended = absence.begun, absence.ended
     if absence.kind != "hung" or ended is None:

@@ -29,6 +29,7 @@ _PAIR = 2
 _LEADER_TRUSTED_NS = 6_000_000_000
 """How long a voter may still report a leader after its last heartbeat: dqlite's longest election timeout."""
 _PROMPT_SECONDS = 0.5
+"""A running server responds to a vote request within this time."""
 
 
 class Visibility:
