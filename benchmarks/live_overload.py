@@ -20,11 +20,11 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from benchmarks.drills import storage
-from benchmarks.recorder.running import PROGRAM
+from tests.support.rig import storage
 from tests.support.rig.go_dqlite import GoCluster
 from tests.support.rig.live_watching import shared_folder
 from tests.support.rig.network import EDGE
+from tests.support.rig.recorder import PROGRAM
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -25,9 +25,10 @@ from tests.support.drive.recording import manifests, record, record_file, stored
 from tests.support.drive.scrapes import ANYWHERE, Scrape
 from tests.support.drive.screens import shown
 from tests.support.effort import EVERY
-from tests.support.rig import DqliteCluster, needs_clusters
+from tests.support.rig import DqliteCluster
 from tests.support.rig.dqlite_client import DqliteError
 from tests.support.rig.waiting import wait_for
+from tests.support.skips import needs_clusters
 
 if TYPE_CHECKING:
     from pathlib import Path

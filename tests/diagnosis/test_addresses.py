@@ -6,10 +6,10 @@ import struct
 
 import pytest
 
-from benchmarks.drills.truth import Truth
-from benchmarks.drills.views import extract
 from raft_dissect.streams import Engine
 from raft_dissect.values import Packet
+from tests.drills.truth import Truth
+from tests.drills.views import extract
 from tests.support.build.notices import packed
 from tests.support.build.packets import ethernet, ipv6
 from tests.support.drive.command import run

@@ -2,8 +2,8 @@
 
 import pytest
 
-from benchmarks.drills.judging import judge_view
-from benchmarks.drills.truth import Truth
+from tests.drills.judging import judge_view
+from tests.drills.truth import Truth
 from tests.support.paths import TEST_DATA
 
 TRUTHS = {folder: Truth.load(folder) for folder in sorted((TEST_DATA / "drills").iterdir())}

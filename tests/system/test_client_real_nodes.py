@@ -11,10 +11,11 @@ from raft_dissect import statements
 from raft_dissect.wire.client_codec import HEAD, Value, decode_response, encode_request
 from raft_dissect.wire.client_table import REQUESTS, RESPONSES
 from tests.support.effort import thorough
-from tests.support.rig import DqliteCluster, needs_clusters
+from tests.support.rig import DqliteCluster
 from tests.support.rig.dqlite import DATABASE
 from tests.support.rig.dqlite_client import DqliteError
 from tests.support.rig.rig import PORT
+from tests.support.skips import needs_clusters
 
 if TYPE_CHECKING:
     from pathlib import Path

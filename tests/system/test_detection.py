@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.support.drive.command import COMMAND, environment
-from tests.support.rig import needs_clusters
 from tests.support.rig.dqlite import DqliteCluster
 from tests.support.rig.private_proc import seeing_only
+from tests.support.skips import needs_clusters
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -16,7 +16,7 @@ from tests.support.drive.command import run
 from tests.support.drive.live_metrics import PORT, Samples, scraped, value
 from tests.support.drive.live_process import Live
 from tests.support.effort import thorough
-from tests.support.rig import Cluster, needs_clusters
+from tests.support.rig import Cluster
 from tests.support.rig.live_truth import (
     assert_connections_match_capture,
     assert_events_match_logs,
@@ -27,6 +27,7 @@ from tests.support.rig.live_truth import (
 )
 from tests.support.rig.live_watching import Watched, shared_folder, wait_for_late_events, watched
 from tests.support.rig.waiting import wait_for
+from tests.support.skips import needs_clusters
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -17,10 +17,11 @@ from tests.support.drive.command import COMMAND, environment, run
 from tests.support.drive.live_process import STOP_SECONDS, Live
 from tests.support.drive.written import read, statistics
 from tests.support.effort import thorough
-from tests.support.rig import Cluster, needs_clusters
+from tests.support.rig import Cluster
 from tests.support.rig.live_truth import SECOND, Truth, assert_events_match_logs, events, of
 from tests.support.rig.live_watching import shared_folder, wait_for_late_events, watched
 from tests.support.rig.waiting import wait_for
+from tests.support.skips import needs_clusters
 
 if TYPE_CHECKING:
     from pathlib import Path

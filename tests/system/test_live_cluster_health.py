@@ -5,7 +5,8 @@ from __future__ import annotations
 import subprocess
 
 from tests.support.drive.command import COMMAND, environment
-from tests.support.rig import Cluster, needs_clusters
+from tests.support.rig import Cluster
+from tests.support.skips import needs_clusters
 
 pytestmark = needs_clusters()
 

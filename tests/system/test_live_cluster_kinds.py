@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING
 from tests.support.drive.command import run
 from tests.support.drive.live_process import Live
 from tests.support.effort import thorough
-from tests.support.rig import Cluster, DqliteCluster, needs_clusters
+from tests.support.rig import Cluster, DqliteCluster
 from tests.support.rig.live_truth import SECOND, assert_events_match_logs, events, of
 from tests.support.rig.live_watching import assert_reported_correctly, shared_folder, wait_for_late_events, watched
 from tests.support.rig.waiting import wait_for
+from tests.support.skips import needs_clusters
 
 if TYPE_CHECKING:
     from tests.support.rig.live_watching import Watched

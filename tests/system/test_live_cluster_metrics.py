@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING
 from tests.support.drive.live_metrics import PORT, Samples, scraped, value
 from tests.support.drive.live_process import Live
 from tests.support.effort import thorough
-from tests.support.rig import Cluster, needs_clusters
+from tests.support.rig import Cluster
 from tests.support.rig.live_truth import of
 from tests.support.rig.waiting import wait_for
+from tests.support.skips import needs_clusters
 
 if TYPE_CHECKING:
     from tests.support.rig import Network

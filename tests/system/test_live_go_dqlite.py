@@ -14,7 +14,8 @@ from tests.support.rig.go_dqlite import GoCluster
 from tests.support.rig.live_hosts import host_of, leaders, members, missed, restarted
 from tests.support.rig.live_truth import SECOND, violations
 from tests.support.rig.live_watching import shared_folder
-from tests.support.rig.needs import missing_for_go, skip_module
+from tests.support.rig.needs import missing_for_go
+from tests.support.skips import skip_module
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

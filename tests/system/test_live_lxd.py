@@ -10,9 +10,9 @@ from tests.support.drive.live_process import Live
 from tests.support.rig.live_hosts import leaders, members, refused, restarted
 from tests.support.rig.live_watching import shared_folder
 from tests.support.rig.lxd import LxdCluster, missing_for_lxd
-from tests.support.rig.needs import skip_module
 from tests.support.rig.network import BRIDGE
 from tests.support.rig.waiting import wait_for
+from tests.support.skips import skip_module
 
 skip_module(missing_for_lxd())
 

@@ -8,10 +8,11 @@ from tests.support.drive.command import COMMAND, environment
 from tests.support.drive.recording import manifests
 from tests.support.rig.go_dqlite import GoCluster
 from tests.support.rig.live_watching import shared_folder
-from tests.support.rig.needs import missing_for_go, skip_module
+from tests.support.rig.needs import missing_for_go
 from tests.support.rig.private_proc import seeing_only
 from tests.support.rig.public_python import NOBODY
 from tests.support.rig.waiting import wait_for
+from tests.support.skips import skip_module
 
 skip_module(missing_for_go())
 

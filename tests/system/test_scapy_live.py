@@ -11,8 +11,9 @@ from pathlib import Path
 from tests.support.drive.command import environment
 from tests.support.effort import thorough
 from tests.support.paths import ROOT
-from tests.support.rig import Cluster, needs_clusters
+from tests.support.rig import Cluster
 from tests.support.rig.waiting import wait_for
+from tests.support.skips import needs_clusters
 
 pytestmark = [needs_clusters(), thorough]
 

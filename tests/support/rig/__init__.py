@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from tests.support.rig.dqlite import DqliteCluster
-from tests.support.rig.needs import needs_clusters
 from tests.support.rig.network import Network
 from tests.support.rig.raft import Cluster
 from tests.support.rig.servers import ServerError
 
-__all__ = ["Cluster", "DqliteCluster", "Network", "ServerError", "needs_clusters"]
+__all__ = ["Cluster", "DqliteCluster", "Network", "ServerError"]

@@ -9,8 +9,6 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import pytest
-
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -39,23 +37,12 @@ def missing() -> str:
     return ""
 
 
-def needs_clusters() -> pytest.MarkDecorator:
-    """The mark of tests that run real clusters."""
-    return pytest.mark.skipif(bool(missing()), reason=missing())
-
-
 @cache
 def missing_for_go() -> str:
     """Why no cluster of go-dqlite can run here; empty when one can."""
     if shutil.which("go") is None or not _GO_DQLITE.exists():
         return f"not installed: go-dqlite (Debian: {' '.join(GO_PACKAGES)})"
     return missing()
-
-
-def skip_module(missing: str) -> None:
-    """Skip a module if something is missing. This is not a failure in CI, where installing it would take too long."""
-    if missing:
-        pytest.skip(missing, allow_module_level=True)
 
 
 @cache

@@ -24,11 +24,12 @@ from raft_dissect import Message, Packet, analyze, messages
 from raft_dissect.capture import open_capture
 from tests.support.effort import thorough
 from tests.support.paths import ROOT
-from tests.support.rig import Cluster, DqliteCluster, Network, ServerError, needs_clusters
+from tests.support.rig import Cluster, DqliteCluster, Network, ServerError
 from tests.support.rig.dqlite_client import DqliteError
 from tests.support.rig.needs import has_iptables
 from tests.support.rig.network import namespaces
 from tests.support.rig.waiting import TIMEOUT, wait_for
+from tests.support.skips import needs_clusters
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -1,0 +1,53 @@
+"""Run `report`, `health` and `events` in this process, which saves the start of Python for each of them."""
+
+from __future__ import annotations
+
+import json
+import tempfile
+from contextlib import redirect_stderr, redirect_stdout
+from io import StringIO
+from typing import TYPE_CHECKING
+
+from raft_dissect.cli import main
+from tests.drills.scene import Output
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from pathlib import Path
+
+_FAILURES = (2, 70)
+"""The exit codes for wrong usage and for an internal error."""
+
+
+class _CommandError(Exception):
+    """A command that failed instead of diagnosing."""
+
+
+def diagnose(capture: Path, options: Sequence[str] = ()) -> Output:
+    """A command that prints nothing, as for a capture without Raft traffic, makes no statement."""
+    printed, crashes = {}, []
+    for command in ("report", "health", "events"):
+        try:
+            printed[command] = _run([command, "--json", *options, str(capture)])
+        except Exception as error:  # older releases let their exceptions through
+            crashes.append(f"{command}: {error!r}")
+    return Output(
+        findings=json.loads(printed.get("report") or "{}").get("findings", []),
+        health=json.loads(printed.get("health") or "{}"),
+        events=[json.loads(line) for line in printed.get("events", "").splitlines()],
+        crashes=tuple(crashes),
+    )
+
+
+def _run(arguments: list[str]) -> str:
+    errors = StringIO()
+    with tempfile.TemporaryFile("w+") as output:
+        try:
+            with redirect_stdout(output), redirect_stderr(errors):
+                code = main(arguments)
+        except SystemExit as exit_:
+            code = exit_.code
+        if code in _FAILURES:
+            raise _CommandError(errors.getvalue().strip().rpartition("\n")[2][:140])
+        output.seek(0)
+        return output.read()

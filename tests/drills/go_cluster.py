@@ -1,0 +1,115 @@
+"""A go-dqlite cluster for drills. Each node polls itself and renews a lease, and logs the results."""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+from tests.drills import clock
+from tests.drills.cluster import Answer, Write
+from tests.support.rig.build import built_go
+from tests.support.rig.go_dqlite import CERTIFICATE
+from tests.support.rig.rig import PORT, Rig
+from tests.support.rig.servers import Server, ServerError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+    from tests.drills.plan import Plan
+    from tests.drills.situation import Situation
+    from tests.support.rig.servers import Record
+
+SOURCE = "go_node.go"
+_IDLE_LEASE_SECONDS = 5
+_LOADED_WRITES_PER_SECOND = 2.5
+_VOTER, _STANDBY = 0, 1
+_YAML_ITEM = "- Address: {Address}\n  ID: {ID}\n  Role: {Role}\n"
+
+
+class _Node(Server):
+    def ready(self) -> bool:
+        """Do not wait: a node that starts during a fault may never become ready."""
+        return True
+
+
+class GoDrillCluster(Rig[_Node]):
+    port = PORT
+
+    def __init__(self, plan: Plan, situation: Situation) -> None:
+        super().__init__(switched=situation.is_switched)
+        self._plan = plan
+        self._situation = situation
+
+    def form(self) -> None:
+        for host in self._plan.join_order:
+            folder = self.folder / str(host)
+            self._situation.before_start(host)
+            self._start_in_namespace(host, _Node(self._command(host), folder))
+            clock.require(f"node {host} joins", (folder / "control").exists, 60)
+
+    def _command(self, host: int) -> list[str]:
+        plan = self._plan
+        lease = plan.members / _LOADED_WRITES_PER_SECOND if plan.loaded else _IDLE_LEASE_SECONDS
+        certificate = str(CERTIFICATE) if plan.product == "go-tls" else "-"
+        first = plan.join_order[0]
+        options = ["-latency=0", f"-lease={lease}s", *self._situation.node_options(host)]
+        seeds = [self.address(first)] if host != first else []
+        arguments = [str(self.folder / str(host)), certificate, self.address(host), *seeds]
+        return [*self.network.command(host), str(built_go(SOURCE)), *options, *arguments]
+
+    def process(self, host: int) -> int | None:
+        return self.servers[host].pid if self.servers[host].running else None
+
+    def launch(self, host: int) -> None:
+        self.servers[host].kill()  # reaps the previous process
+        self.servers[host].command = self._command(host)
+        self.servers[host].start()
+
+    def answers(self, host: int) -> list[Answer]:
+        return [
+            Answer(line["t"], self._host(line["leader"]), self._with(_VOTER, line), self._with(_STANDBY, line))
+            for line in self.log(host, "poll")
+        ]
+
+    def writes(self, host: int) -> list[Write]:
+        return [Write(line["t"], line["ok"], line["error"]) for line in self.log(host, "write")]
+
+    def output(self, host: int) -> str:
+        return self.servers[host].output
+
+    def _last_members(self) -> list[dict]:
+        """The latest list that any member got; a poll that timed out has none."""
+        polls = [poll for host in self.servers for poll in self.log(host, "poll") if poll["members"]]
+        if not polls:
+            raise ServerError("no member has received a member list")
+        return max(polls, key=lambda poll: poll["t"])["members"]
+
+    def identities(self) -> dict[int, tuple[int, str | None]]:
+        members = self._last_members()
+        return {self._hosts[member["Address"]]: (member["ID"], None) for member in members}
+
+    def save_member_list(self, folder: Path) -> str:
+        """Write what the nodes will write at their next refresh: their own files lag by up to 30 s."""
+        members = self._last_members()
+        (folder / "cluster.yaml").write_text("".join(_YAML_ITEM.format_map(member) for member in members))
+        return "cluster.yaml"
+
+    @property
+    def _hosts(self) -> dict[str, int]:
+        return {self.address(host): host for host in self.servers}
+
+    def _host(self, address: str) -> int | None:
+        return self._hosts.get(address)
+
+    def _with(self, role: int, line: Record) -> tuple[int, ...]:
+        hosts = self._hosts
+        return tuple(sorted(hosts[member["Address"]] for member in line["members"] or () if member["Role"] == role))
+
+
+@contextmanager
+def go_cluster(plan: Plan, situation: Situation) -> Iterator[GoDrillCluster]:
+    with GoDrillCluster(plan, situation) as cluster, situation.cleanup:
+        situation.cluster = cluster
+        cluster.form()
+        yield cluster

@@ -1,0 +1,154 @@
+"""Draw a drill from a seed: the product, the cluster, the faults, their victims and their timing."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from tests.drills.situations import SITUATIONS
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+PRODUCTS = ("go-tls", "go-clear", "lxd", "incus")
+_PRODUCT_DECK = ("go-tls",) * 5 + ("go-clear",) * 2 + ("lxd",) * 2 + ("incus",)
+
+_ONE = ("leader", "leader", "follower", "follower", "standby")
+_ANY = (*_ONE, "followers", "leader-and-voter")
+_VICTIMS = {
+    "kill": _ANY,
+    "unplug": _ANY,
+    "hang": _ANY,
+    "drop": _ONE,
+    "reject": _ONE,
+    "partition": _ANY,
+    "mtu": ("follower", "follower", "standby"),  # a leader receives no large packets, so it would not be affected
+    "loss": _ONE,
+    "crashloop": _ONE,
+    "stop": _ONE,
+    "blackhole": _ONE,
+}
+SCENARIOS = ("none", *_VICTIMS, "rolling", "ending", "double")
+_SCENARIO_DECK = (*SCENARIOS, "kill")
+_ENDING = ("kill", "stop", "unplug", "hang", "drop", "partition", "blackhole")
+_COMBINED = ("kill", "unplug", "hang", "reject", "partition", "loss")
+_PAIRS = (("leader", "follower"), ("follower", "other-follower"), ("follower", "standby"), ("leader", "standby"))
+
+
+@dataclass(frozen=True)
+class Step:
+    """A fault to inflict. Its victims are given by role, because the election decides who has which."""
+
+    kind: str
+    whom: str
+    delay: float = 0.0
+    """Seconds after the first fault."""
+    seconds: float | None = None
+    """Duration; None if it lasts to the end of the recording."""
+    mutual: bool = False
+    """Whether the peers of a `blackhole` victim have such a route too, so that no packet is sent at all."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Plan:
+    seed: int
+    product: str
+    members: int
+    loaded: bool
+    scenario: str
+    steps: tuple[Step, ...]
+    watched: str
+    """Where `live --process` runs: at the `leader`, a `victim` or `any` member."""
+    settle_seconds: float
+    """How long the cluster runs before the captures, which shifts the fault against its periodic role adjustment."""
+    lead_seconds: float
+    """How long the captures run before the first fault."""
+
+    @property
+    def join_order(self) -> list[int]:
+        """Shuffled, so that an address does not reveal the role: the first member leads, and the next two vote."""
+        return random.Random(f"order {self.seed}").sample(range(1, self.members + 1), self.members)
+
+    @property
+    def name(self) -> str:
+        faults = "+".join(f"{step.kind}-{step.whom}" for step in self.steps) or "none"
+        ending = "-ends" if self.scenario == "ending" else ""
+        return f"{self.seed:04}-{self.product}-{self.members}-{faults}{ending}"
+
+
+def draw(seed: int, *, product: str | None = None, scenario: str | None = None, has_incus: bool = True) -> Plan:
+    """The plan of a seed. `product` and `scenario` override the draw;
+
+    `healthy` draws no fault, CPU overload or noise, and `situation` one of the situations that are faults.
+    Raises ValueError if a situation does not exist for the product.
+    """
+    if scenario == "situation":
+        if not (names := _situations(product, are_faults=True)):
+            raise ValueError(f"no situation exists for {product}")
+        scenario = _deal(names, seed)
+    elif scenario == "healthy":
+        scenario = _deal(("none", "none", "overload", *_situations(product, are_faults=False)), seed)
+    if scenario in SITUATIONS:
+        return _draw_situation(seed, scenario, product, has_incus)
+    chance = random.Random(f"plan {seed}")
+    drawn = _deal(_PRODUCT_DECK, seed)
+    scenario = scenario or _deal(_SCENARIO_DECK, seed)
+    steps = _steps(scenario, seed, chance)
+    needs_standby = any(step.whom == "standby" for step in steps)
+    return Plan(
+        seed=seed,
+        product=product or (drawn if has_incus or drawn != "incus" else "lxd"),
+        members=chance.choice((4, 5) if needs_standby else (3, 3, 3, 4, 5)),
+        loaded=chance.random() < 0.5,
+        scenario=scenario,
+        steps=steps,
+        watched=chance.choice(("leader", "leader", "victim", "any")),
+        settle_seconds=chance.uniform(0, 12),
+        lead_seconds=chance.uniform(10, 13),
+    )
+
+
+def _situations(product: str | None, *, are_faults: bool) -> list[str]:
+    possible = [situation for situation in SITUATIONS.values() if product in (None, *situation.products)]
+    return [situation.name for situation in possible if bool(situation.naming) == are_faults]
+
+
+def _draw_situation(seed: int, name: str, product: str | None, has_incus: bool) -> Plan:
+    situation, chance = SITUATIONS[name], random.Random(f"{name} {seed}")
+    if product not in (None, *situation.products):
+        raise ValueError(f"{name} does not exist for {product}")
+    drawn, whom = chance.choice(situation.products), chance.choice(situation.whom)
+    return replace(
+        draw(seed, scenario="none"),
+        product=product or (drawn if has_incus or drawn != "incus" else "lxd"),
+        members=max(chance.choice(situation.sizes), 4 if whom == "standby" else 3),
+        scenario=name,
+        steps=(Step(name, whom, seconds=situation.seconds),),
+        watched=chance.choice(situation.watched),
+    )
+
+
+def _deal(deck: Sequence[str], seed: int) -> str:
+    """Draw without replacement, so that any run of consecutive seeds has the proportions of the deck."""
+    round_, position = divmod(seed - 1, len(deck))
+    return random.Random(f"{deck} {round_}").sample(deck, len(deck))[position]
+
+
+def _steps(scenario: str, seed: int, chance: random.Random) -> tuple[Step, ...]:
+    mutual = chance.random() < 0.5
+    match scenario:
+        case "none":
+            return ()
+        case "overload":
+            return (Step("overload", "all", seconds=chance.uniform(20, 30)),)
+        case "rolling":
+            return (Step("restart", "all", seconds=chance.uniform(2.5, 5)),)
+        case "ending":
+            kind = chance.choice(_ENDING)
+            return (Step(kind, chance.choice(_ONE), seconds=chance.uniform(12, 24), mutual=mutual),)
+        case "double":
+            kinds, whom = chance.sample(_COMBINED, 2), chance.choice(_PAIRS)
+            return Step(kinds[0], whom[0]), Step(kinds[1], whom[1], delay=chance.uniform(0, 2))
+    whom = random.Random(f"victim {seed}").choice(_VICTIMS[scenario])
+    return (Step(scenario, whom, mutual=mutual),)

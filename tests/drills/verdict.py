@@ -1,0 +1,32 @@
+"""The verdict on the output for one view."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from tests.drills.evidence import evident_faults, shows_health
+from tests.drills.falsehoods import falsehoods
+from tests.drills.naming import misses
+
+if TYPE_CHECKING:
+    from tests.drills.scene import Output, Scene
+
+
+class Verdict(NamedTuple):
+    holds_evidence: bool
+    missed: list[str]
+    false: list[str]
+
+    @property
+    def is_named(self) -> bool:
+        return self.holds_evidence and not self.missed
+
+
+def judge(scene: Scene, output: Output) -> Verdict:
+    """Without a fault, the cause counts as named if `health` says that the cluster is healthy."""
+    false = falsehoods(scene, output)
+    if not scene.faults:
+        is_evident = shows_health(scene)
+        return Verdict(is_evident, ["healthy"] if is_evident and output.health.get("state") != "healthy" else [], false)
+    evident = evident_faults(scene)
+    return Verdict(bool(evident), list(misses(scene, evident, output)) if evident else [], false)

@@ -1,0 +1,40 @@
+"""Extract the capture of a view from a recording."""
+
+from __future__ import annotations
+
+import gzip
+import lzma
+import struct
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from tests.drills.truth import View
+
+_FILE_HEADER = 24
+_RECORD = struct.Struct("<IIII")
+
+
+def extract(recording: Path, view: View, folder: Path) -> tuple[Path, float | None]:
+    """Write a view's capture into a folder. Returns its path and, for tcpdump, the time of its last packet."""
+    codec = lzma if view.file.endswith(".xz") else gzip
+    capture, last_packet = codec.decompress((recording / view.file).read_bytes()), None
+    if view.source == "wire":
+        capture, last_packet = _cut(capture, view.begin, view.end)
+    path = folder / f"{recording.name}.{view.name}.{'pcap' if view.source == 'wire' else 'pcapng'}"
+    path.write_bytes(capture)
+    return path, last_packet
+
+
+def _cut(capture: bytes, begin: float, end: float) -> tuple[bytes, float | None]:
+    """The packets of an interval, from a little-endian pcap file with microseconds."""
+    kept, offset, last_packet = [capture[:_FILE_HEADER]], _FILE_HEADER, None
+    while offset < len(capture):
+        seconds, microseconds, length, _ = _RECORD.unpack_from(capture, offset)
+        following, moment = offset + _RECORD.size + length, seconds + microseconds / 1e6
+        if begin <= moment <= end:
+            kept.append(capture[offset:following])
+            last_packet = moment
+        offset = following
+    return b"".join(kept), last_packet
