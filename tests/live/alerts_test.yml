@@ -1,5 +1,5 @@
 # `promtool test rules tests/live/alerts_test.yml`, which .ci/run runs. One sample every 5 seconds.
-rule_files: [../../docs/alerts.yml]
+rule_files: [../../contrib/alerts.yml]
 evaluation_interval: 5s
 tests:
   - name: a cluster without a leader alerts, but a quick election or an ended capture does not

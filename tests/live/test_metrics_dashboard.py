@@ -40,7 +40,7 @@ def test_series_have_the_labels_of_the_table(file: str) -> None:
 
 
 def dashboard() -> dict[str, Any]:
-    loaded: dict[str, Any] = json.loads((ROOT / "docs" / "grafana.json").read_text())
+    loaded: dict[str, Any] = json.loads((ROOT / "contrib" / "grafana.json").read_text())
     return loaded
 
 
@@ -49,7 +49,7 @@ def queries() -> list[str]:
     found = dashboard()
     panels = [target["expr"] for panel in found["panels"] for target in panel.get("targets", ())]
     variables = [item["definition"] for item in found["templating"]["list"] if item["type"] == "query"]
-    alerts = (ROOT / "docs" / "alerts.yml").read_text().split("- alert: ")[1:]
+    alerts = (ROOT / "contrib" / "alerts.yml").read_text().split("- alert: ")[1:]
     return panels + variables + alerts + [item["expr"] for item in found["annotations"]["list"] if "expr" in item]
 
 

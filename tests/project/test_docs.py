@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import runpy
 import subprocess
 import sys
 from collections import Counter
@@ -16,23 +15,24 @@ from raft_dissect.audit import RULES
 from tests.support.drive.command import run
 from tests.support.effort import EVERY
 from tests.support.paths import ROOT
+from tools.manual.generate import regenerate
+from tools.manual.man_page import PAGE, man_page
 
 if TYPE_CHECKING:
     from pathlib import Path
 
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")), ROOT / "pcaps" / "README.md"]
-GENERATE = runpy.run_path(str(ROOT / "docs" / "generate.py"))
 
 
 def test_generated_parts_are_current() -> None:
     """The parts that audit all captures are checked only in thorough runs."""
     for page in PAGES:
         text = page.read_text()
-        assert GENERATE["regenerate"](text, quickly=not EVERY) == text
+        assert regenerate(text, quickly=not EVERY) == text
 
 
 def test_the_man_page_matches_the_help() -> None:
-    assert GENERATE["PAGE"].read_text() == GENERATE["man_page"]()
+    assert PAGE.read_text() == man_page()
 
 
 def test_the_coverage_table_counts_every_rule() -> None:

@@ -34,7 +34,7 @@ CAPTURE = "s1-canon-0.18.1.pcap"
 @pytest.fixture(scope="module")
 def pyz(tmp_path_factory: pytest.TempPathFactory) -> Path:
     path = tmp_path_factory.mktemp("zipapp") / "raft-dissect.pyz"
-    subprocess.run([sys.executable, ROOT / "pyz" / "build.py", "--output", path], check=True)
+    subprocess.run([sys.executable, ROOT / "tools" / "pyz" / "build.py", "--output", path], check=True)
     return path
 
 

@@ -47,7 +47,7 @@ def main() -> int:
         cluster.servers[follower].start()
         logged("stays pending")
         print(
-            f"full: {len(recorder.whole_bundles(folder))} bundles, dump has {recorder.dumped_packets(folder):,} packets"
+            f"full: {len(recorder.whole_bundles(folder))} bundles, dump of {recorder.dumped_packets(folder):,} packets"
         )
         (disk / "filler").unlink()
         logged("recording resumed")
@@ -55,7 +55,7 @@ def main() -> int:
         process.terminate()
         assert process.wait(60) == 0
         print(
-            f"freed: {len(recorder.whole_bundles(folder))} bundles, dump has {recorder.dumped_packets(folder):,} packets"
+            f"freed: {len(recorder.whole_bundles(folder))} bundles, dump of {recorder.dumped_packets(folder):,} packets"
         )
     return 0
 

@@ -2,8 +2,8 @@
 
 It needs what the tests need, and for `coverage.md` it audits all of `pcaps/`.
 
-    python docs/generate.py            write them
-    python docs/generate.py --check    exit with 1 if a part is not what would be written
+    python -m tools.manual.generate            write them
+    python -m tools.manual.generate --check    exit with 1 if a part is not what would be written
 
 A part is enclosed in `<!-- generated: NAME -->` and `<!-- end -->`. NAME is a key of `PARTS`, or a command whose output
 is quoted: `raft-dissect ...`, optionally with `| head -N` after it or `N paragraphs of` before it.
@@ -18,36 +18,32 @@ from contextlib import redirect_stdout
 from functools import cache
 from io import BytesIO, TextIOWrapper
 from itertools import groupby, islice
-from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, get_args
 
-ROOT = Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT))
-
-from docs.limits import limit_rows  # noqa: E402 (as below)
-from docs.man_page import PAGE, man_page  # noqa: E402 (as below)
-from raft_dissect.api import audit  # noqa: E402 (as below)
-from raft_dissect.audit import REASONS, RULES, Tally, Verdict  # noqa: E402 (as below)
-from raft_dissect.audit import SEVERITIES as RULE_SEVERITIES  # noqa: E402 (as below)
-from raft_dissect.audit.defects import DEFECTS  # noqa: E402 (as below)
-from raft_dissect.cli import main as run_command  # noqa: E402 (as below)
-from raft_dissect.cluster import facts  # noqa: E402 (the checkout must be found first)
-from raft_dissect.diagnosis.findings import SEVERITIES  # noqa: E402 (as above)
-from raft_dissect.diagnosis.kinds import KINDS as FINDINGS  # noqa: E402 (as above)
-from raft_dissect.diagnosis.topics import TOPICS  # noqa: E402 (as above)
-from raft_dissect.events.kinds import KINDS, LIVE_KINDS  # noqa: E402 (as above)
-from raft_dissect.live.metrics.table import METRICS  # noqa: E402 (as above)
-from raft_dissect.report.audit.words import GROUPS, evaluations  # noqa: E402 (as above)
-from raft_dissect.report.clients import keys as client_keys  # noqa: E402 (as above)
-from raft_dissect.report.tables import FACTS, TABLES  # noqa: E402 (as above)
-from raft_dissect.values import STREAM_KINDS, DiagnosticKind, GapCost  # noqa: E402 (as above)
-from raft_dissect.wire import client_table, table  # noqa: E402 (as above)
-from raft_dissect.wireshark.clients import client_filters  # noqa: E402 (as above)
-from raft_dissect.wireshark.generate import EXPERTS, filters  # noqa: E402 (as above)
-from tests.support.build.mutants import MUTANTS, WITHOUT  # noqa: E402 (as above)
-from tests.support.build.transformations import begun_midway  # noqa: E402 (as above)
-from tests.support.captures import CLEAR, packets  # noqa: E402 (as above)
-from tests.support.paths import chdir  # noqa: E402 (as above)
+from raft_dissect.api import audit
+from raft_dissect.audit import REASONS, RULES, Tally, Verdict
+from raft_dissect.audit import SEVERITIES as RULE_SEVERITIES
+from raft_dissect.audit.defects import DEFECTS
+from raft_dissect.cli import main as run_command
+from raft_dissect.cluster import facts
+from raft_dissect.diagnosis.findings import SEVERITIES
+from raft_dissect.diagnosis.kinds import KINDS as FINDINGS
+from raft_dissect.diagnosis.topics import TOPICS
+from raft_dissect.events.kinds import KINDS, LIVE_KINDS
+from raft_dissect.live.metrics.table import METRICS
+from raft_dissect.report.audit.words import GROUPS, evaluations
+from raft_dissect.report.clients import keys as client_keys
+from raft_dissect.report.tables import FACTS, TABLES
+from raft_dissect.values import STREAM_KINDS, DiagnosticKind, GapCost
+from raft_dissect.wire import client_table, table
+from raft_dissect.wireshark.clients import client_filters
+from raft_dissect.wireshark.generate import EXPERTS, filters
+from tests.support.build.mutants import MUTANTS, WITHOUT
+from tests.support.build.transformations import begun_midway
+from tests.support.captures import CLEAR, packets
+from tests.support.paths import ROOT, chdir
+from tools.manual.limits import limit_rows
+from tools.manual.man_page import PAGE, man_page
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -11,7 +11,7 @@ import zipapp
 from importlib.metadata import Distribution, PackageNotFoundError, distribution
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 BUNDLED = "prometheus-client"
 _BUILD_FILES = shutil.ignore_patterns("__pycache__", "*.so", "*.pxd", "*.c")
 
@@ -26,7 +26,7 @@ def build(target: Path, pythons: list[str]) -> None:
         for python in pythons:
             options = ["-q", "--invalidation-mode", "unchecked-hash", "-s", content]
             subprocess.run([python, "-I", "-m", "compileall", *options, content], check=True)
-        shutil.copy(ROOT / "pyz" / "start.py", content / "__main__.py")
+        shutil.copy(Path(__file__).with_name("start.py"), content / "__main__.py")
         target.parent.mkdir(parents=True, exist_ok=True)
         zipapp.create_archive(content, target, interpreter="/usr/bin/env python3", compressed=True)
     target.chmod(0o755)

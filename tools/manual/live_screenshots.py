@@ -13,8 +13,6 @@ from itertools import takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from screenshots import ROOT, WIDTH, open_browser, save
-
 from raft_dissect.capture import open_capture
 from raft_dissect.capture.interfaces import SourceStatistics
 from raft_dissect.dissection import Dissection
@@ -23,6 +21,8 @@ from raft_dissect.live.screen import ScreenView
 from raft_dissect.live.screen.app import ScreenApp
 from raft_dissect.report.text.terminal import Style
 from raft_dissect.values import Packet
+from tests.support.paths import ROOT
+from tools.manual.screenshots import WIDTH, open_browser, save
 
 if TYPE_CHECKING:
     from raft_dissect.live.view import LiveState

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-import sys
-from pathlib import Path
 from typing import TYPE_CHECKING
 
-ROOT = Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT))
-
-from raft_dissect import __version__, cli  # noqa: E402 (the checkout must be found first)
-from raft_dissect.commands.guide import EXAMPLES, EXIT_CODES  # noqa: E402 (as above)
-from raft_dissect.commands.interface import arguments_of, commands_of, options_of, summaries_of  # noqa: E402 (as above)
+from raft_dissect import __version__, cli
+from raft_dissect.commands.guide import EXAMPLES, EXIT_CODES
+from raft_dissect.commands.interface import arguments_of, commands_of, options_of, summaries_of
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     import argparse

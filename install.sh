@@ -1,7 +1,7 @@
 #!/bin/sh
 # Install raft_dissect into .venv on Debian or Ubuntu. With --tests: editable, with everything that the tests use.
 set -eu
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")"
 
 apt_get() {
   $(command -v sudo) env DEBIAN_FRONTEND=noninteractive apt-get -qy "$@"
@@ -9,7 +9,7 @@ apt_get() {
 
 case "$*" in
   "" | --tests) ;;
-  *) echo "usage: sh .ci/install [--tests]" >&2 && exit 2 ;;
+  *) echo "usage: sh install.sh [--tests]" >&2 && exit 2 ;;
 esac
 
 apt_get update

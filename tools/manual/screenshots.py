@@ -14,7 +14,8 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).resolve().parent.parent
+from tests.support.paths import ROOT
+
 IMAGES = ROOT / "docs" / "images"
 WIDTH = 1280
 LARGEST = 300_000

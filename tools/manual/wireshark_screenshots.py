@@ -13,10 +13,8 @@ import tempfile
 import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT))
-
-from raft_dissect import wireshark  # noqa: E402 (the checkout must be found first)
+from raft_dissect import wireshark
+from tests.support.paths import ROOT
 
 IMAGES = ROOT / "docs" / "images"
 SIZE = "1280x800"
