@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from raft_dissect.capture.running_time import RunningTime
 from raft_dissect.dissection import Dissection
-from raft_dissect.values.capture_time import RunningTime
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping

@@ -1,5 +1,5 @@
-"""The released name of `raft_dissect.values.capture_time`."""
+"""The released name of `raft_dissect.capture.running_time`."""
 
-from raft_dissect.values.capture_time import RunningTime
+from raft_dissect.capture.running_time import RunningTime
 
 __all__ = ["RunningTime"]

@@ -1,5 +1,5 @@
-"""The released name of `raft_dissect.values.period`."""
+"""The released name of `raft_dissect.capture.period`."""
 
-from raft_dissect.values.period import Period
+from raft_dissect.capture.period import Period
 
 __all__ = ["Period"]

@@ -7,9 +7,9 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from raft_dissect.capture import CaptureError, UnavailableError, open_capture
+from raft_dissect.capture.running_time import RunningTime
 from raft_dissect.checks.reading import open_for_audit, read_all, read_audit
 from raft_dissect.dissection import Dissection
-from raft_dissect.values.capture_time import RunningTime
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence

@@ -11,7 +11,7 @@ from raft_dissect.wire.client_table import REQUEST_NUMBERS
 
 if TYPE_CHECKING:
     from raft_dissect.clients.sql import Sql
-    from raft_dissect.values.client_activity import Refusal
+    from raft_dissect.observed.client_activity import Refusal
 
 _TEXT_AT = 8
 

@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.anonymous.rewriting import Item as Anonymized
+    from raft_dissect.capture.running_time import Item
     from raft_dissect.commands.arguments import Commands
-    from raft_dissect.values.capture_time import Item
 
 _DESCRIPTION = """\
 Write a copy of a capture that is safe to share. Addresses and names get pseudonyms, and all content is removed.

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.capture.period import Period
 from raft_dissect.commands.arguments import add_command, add_period, add_server, period_of
 from raft_dissect.commands.members import load_members
 from raft_dissect.commands.run import Run
 from raft_dissect.commands.table_outputs import add_table_formats, export_table, prepare_parquet
 from raft_dissect.util.units import counted
-from raft_dissect.values.period import Period
 
 if TYPE_CHECKING:
     import argparse

@@ -148,9 +148,9 @@ def _read(options: argparse.Namespace) -> int:
 def _capture(options: argparse.Namespace) -> int:
     """Capture live traffic, and report the health."""
     from raft_dissect.capture.interfaces.privileges import drop_privileges
+    from raft_dissect.capture.running_time import RunningTime
     from raft_dissect.dissection import Dissection
     from raft_dissect.report.times import Clock
-    from raft_dissect.values.capture_time import RunningTime
 
     detected = detect(options)
     members = load_members(options, detected.members if detected else None)

@@ -9,6 +9,7 @@ import time
 from contextlib import ExitStack, closing, contextmanager
 from typing import TYPE_CHECKING
 
+from raft_dissect.capture.running_time import RunningTime
 from raft_dissect.commands.arguments import add_reading
 from raft_dissect.commands.capturing import (
     add_sources,
@@ -24,7 +25,6 @@ from raft_dissect.commands.exits import DAMAGED, FINE, MISSING, complain, unavai
 from raft_dissect.commands.members import load_members
 from raft_dissect.commands.run import screen
 from raft_dissect.report.times import Clock
-from raft_dissect.values.capture_time import RunningTime
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.capture.errors import UnavailableError
 from raft_dissect.capture.interfaces.privileges import drop_privileges, wanted_identity
+from raft_dissect.capture.running_time import RunningTime
 from raft_dissect.commands.capturing import detect, import_all, open_source, warn_of_silence, yield_to_servers
 from raft_dissect.commands.exits import FINE, complain, usage
 from raft_dissect.commands.live import ended_after, open_metrics
@@ -20,7 +21,6 @@ from raft_dissect.live.silence import SilenceAlarm
 from raft_dissect.recorder.databases import database_devices
 from raft_dissect.recorder.directory import Directory
 from raft_dissect.recorder.view import Recorder, Settings
-from raft_dissect.values.capture_time import RunningTime
 
 if TYPE_CHECKING:
     import argparse

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.capture import open_capture
 from raft_dissect.capture.capturing import SourceStatistics
+from raft_dissect.capture.running_time import RunningTime
 from raft_dissect.commands.exits import DAMAGED, FINE, MISSING, complain, usage
 from raft_dissect.commands.members import load_members
 from raft_dissect.commands.run import screen
@@ -17,7 +18,6 @@ from raft_dissect.live.replay import Replay
 from raft_dissect.live.screen import ScreenView, run_screen, what_is_missing
 from raft_dissect.report.times import Clock
 from raft_dissect.util.escape import visible
-from raft_dissect.values.capture_time import RunningTime
 
 if TYPE_CHECKING:
     import argparse

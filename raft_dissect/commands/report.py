@@ -8,6 +8,7 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING
 
+from raft_dissect.capture.period import Period
 from raft_dissect.commands.arguments import add_command, add_json, add_period, add_server, moment_of, period_of
 from raft_dissect.commands.exits import ignore_broken_pipe, usage
 from raft_dissect.commands.members import load_members
@@ -16,7 +17,6 @@ from raft_dissect.commands.run import Run
 from raft_dissect.commands.table_outputs import add_parquet, export_table, prepare_parquet
 from raft_dissect.report.names import names_in
 from raft_dissect.report.tables import TABLES
-from raft_dissect.values.period import Period
 
 if TYPE_CHECKING:
     import argparse

@@ -11,6 +11,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.capture import CaptureError
+from raft_dissect.capture.running_time import RunningTime
 from raft_dissect.commands.exits import DAMAGED, FINE, MISSING, complain, usage
 from raft_dissect.dissection import Dissection
 from raft_dissect.report.names import ServerNames
@@ -19,15 +20,14 @@ from raft_dissect.report.times import Clock
 from raft_dissect.report.words import about_wrappers, other_connections
 from raft_dissect.util.units import counted
 from raft_dissect.values import Diagnostic
-from raft_dissect.values.capture_time import RunningTime
 
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator, Mapping
 
+    from raft_dissect.capture.period import Period
     from raft_dissect.values import Event
     from raft_dissect.values.batches import MessageBatch
-    from raft_dissect.values.period import Period
 
     Ticked = tuple[MessageBatch, int | None]
 

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.observed.observations import Connections
     from raft_dissect.values import Place
-    from raft_dissect.values.observations import Connections
 
 _IDLE_NS = 3 * SECOND_NS
 _MIN_LEAKED = 40

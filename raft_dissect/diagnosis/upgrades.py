@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import capital, servers
+from raft_dissect.observed.client_activity import QUIET_NS
 from raft_dissect.util.units import counted
-from raft_dissect.values.client_activity import QUIET_NS
 from raft_dissect.wire.errors import MalformedError
 
 if TYPE_CHECKING:

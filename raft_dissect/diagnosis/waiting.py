@@ -8,8 +8,8 @@ from raft_dissect.cluster.thresholds import HUNG_NS, STALE_NS, TOGETHER_NS, WRIT
 from raft_dissect.diagnosis.clients import quoted
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
 from raft_dissect.diagnosis.words import listed, seconds_between, server
+from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.util.units import SECOND_NS, counted, duration
-from raft_dissect.values.activity import PAUSE_NS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from raft_dissect.clients.sql import Sql
     from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Leadership, LeaderUnknown, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.observed.client_activity import Wait
     from raft_dissect.values import Endpoint, Place
-    from raft_dissect.values.client_activity import Wait
 
 _QUEUED_NS = 100_000_000
 """A request may wait this long in a socket or a proxy before the leader starts to execute it."""

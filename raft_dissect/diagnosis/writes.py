@@ -8,8 +8,8 @@ from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.clients import quoted
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
 from raft_dissect.diagnosis.words import capital, listed, seconds_between, server, servers
+from raft_dissect.observed.client_activity import QUIET_NS, may_be_equal
 from raft_dissect.util.units import counted, duration
-from raft_dissect.values.client_activity import QUIET_NS, may_be_equal
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.diagnosis.findings import Effect
+    from raft_dissect.observed.client_activity import FailureRun, Refusal, Request, ServerActivity
     from raft_dissect.values import Place
-    from raft_dissect.values.client_activity import FailureRun, Refusal, Request, ServerActivity
 
 _MIN_FAILURES = 3
 _NOTABLE_HOLD_NS = 100_000_000

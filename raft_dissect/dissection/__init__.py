@@ -9,6 +9,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from raft_dissect.capture import Capture, UnavailableError, open_capture
+from raft_dissect.capture.running_time import Ticks
 from raft_dissect.dissection.client_waits import LongWaits, Waited
 from raft_dissect.streams import Engine
 from raft_dissect.streams.wrappers import SAMPLED_PACKETS, is_wrapped, wrappers
@@ -27,11 +28,12 @@ from raft_dissect.values import (
     Undecrypted,
 )
 from raft_dissect.values.batches import MessageBatch, PacketBlock
-from raft_dissect.values.capture_time import Ticks
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
+    from raft_dissect.capture.period import Period
+    from raft_dissect.capture.running_time import Item, RunningTime
     from raft_dissect.capture.tshark.unwrapping import TsharkUnwrapper
     from raft_dissect.streams import Statistics
     from raft_dissect.streams.payload import LargePayloads
@@ -40,9 +42,7 @@ if TYPE_CHECKING:
     from raft_dissect.tls.estimates.traffic import EncryptedTraffic
     from raft_dissect.tls.keylog import KeyLog
     from raft_dissect.values import Arrival, Event
-    from raft_dissect.values.capture_time import Item, RunningTime
     from raft_dissect.values.clients import ClientEvent
-    from raft_dissect.values.period import Period
 
 Path = str | os.PathLike[str]
 

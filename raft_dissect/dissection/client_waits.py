@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
     from raft_dissect.clients import Statement
+    from raft_dissect.observed.client_activity import ClientActivity
     from raft_dissect.values import ClientWait, Endpoint
-    from raft_dissect.values.client_activity import ClientActivity
 
 _MIN_BLOCKS, _MAX_BYTES = 4, 4 << 20
 """The latest blocks of packets are kept for replay: this many, and more while they fit into this much memory.

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.observed.heartbeats import OVERDUE_NS
 from raft_dissect.util.units import SECOND_NS
-from raft_dissect.values.heartbeats import OVERDUE_NS
 
 if TYPE_CHECKING:
+    from raft_dissect.observed.observations import Observations
     from raft_dissect.tls.estimates.traffic import EncryptedTraffic
     from raft_dissect.values.batches import MessageBatch
-    from raft_dissect.values.observations import Observations
 
 POLL_NS = SECOND_NS
 _IDLE_NS = 60 * SECOND_NS

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.api import events
 from raft_dissect.capture.member_files import read_members
+from raft_dissect.capture.running_time import RunningTime
 from raft_dissect.content.writes import SAMPLES
 from raft_dissect.dissection import Dissection
 from raft_dissect.recorder.chunks import Extent, read_chunks
@@ -23,7 +24,6 @@ from raft_dissect.report.text.as_text import report_text
 from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
 from raft_dissect.results.builder import ReportBuilder
-from raft_dissect.values.capture_time import RunningTime
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

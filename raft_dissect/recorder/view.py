@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from raft_dissect.capture.capturing import Capturing
+    from raft_dissect.capture.running_time import RunningTime
     from raft_dissect.cluster.facts import ConfigurationFact
     from raft_dissect.diagnosis import Finding
     from raft_dissect.events import ClusterEvent
@@ -35,7 +36,6 @@ if TYPE_CHECKING:
     from raft_dissect.recorder.incidents import ClosedBy
     from raft_dissect.recorder.manifest import FindingRecord
     from raft_dissect.values import MemberList
-    from raft_dissect.values.capture_time import RunningTime
 
 
 class Settings(NamedTuple):

@@ -3,7 +3,7 @@
 import cython
 
 from raft_dissect.streams.tls_records cimport RecordFollower
-from raft_dissect.values.activity cimport Activity
+from raft_dissect.observed.activity cimport Activity
 from raft_dissect.values.messages cimport Message, Stream
 
 

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.observed.activity import Activity
 from raft_dissect.streams.segments import ACK, NO_STAMP
-from raft_dissect.values.activity import Activity
 from raft_dissect.values.messages import Place
 
 if TYPE_CHECKING:
+    from raft_dissect.observed.client_activity import Session
     from raft_dissect.streams.client_sides import ClientSide
     from raft_dissect.streams.connections import Connection
     from raft_dissect.streams.framing import Framer
@@ -20,7 +21,6 @@ if TYPE_CHECKING:
     from raft_dissect.streams.segments import Segment
     from raft_dissect.streams.tls_records import RecordFollower
     from raft_dissect.streams.transport import Unacknowledged, ZeroWindow
-    from raft_dissect.values.client_activity import Session
     from raft_dissect.values.messages import Message, Stream
 
 UNKNOWN = -1

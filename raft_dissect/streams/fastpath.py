@@ -23,10 +23,10 @@ from raft_dissect.wire import Preamble, table
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from raft_dissect.observed.heartbeats import ExpectedHeartbeats
     from raft_dissect.streams.directions import Direction
     from raft_dissect.streams.payload import Samples
     from raft_dissect.values.batches import MessageBatch, PacketBlock
-    from raft_dissect.values.heartbeats import ExpectedHeartbeats
 
 COMPILED = not __file__.endswith(".py")
 

@@ -8,16 +8,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.observed.hardware import Claim
 from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, below_network, network_layer
 from raft_dissect.streams.segments import host_text
 from raft_dissect.values import HostNotice, Place
-from raft_dissect.values.hardware import Claim
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from raft_dissect.observed.observations import Observations
     from raft_dissect.values import Event, HostNoticeKind, Packet
-    from raft_dissect.values.observations import Observations
 
 _ETHERTYPE_ARP = 0x0806
 _REQUEST, _REPLY = 1, 2

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.observed.observations import End, Loss, Observations, ObservedConnection
 from raft_dissect.streams.directions import UNKNOWN
 from raft_dissect.streams.segments import ACK, FIN, RST, SYN
 from raft_dissect.streams.tls_handshakes import HANDSHAKE, Handshake
 from raft_dissect.streams.tls_records import RecordFollower, next_record, starts_record
-from raft_dissect.values.observations import End, Loss, Observations, ObservedConnection
 
 if TYPE_CHECKING:
+    from raft_dissect.observed.observations import Connections
     from raft_dissect.streams.directions import Direction
     from raft_dissect.streams.segments import Segment
     from raft_dissect.values import Place
-    from raft_dissect.values.observations import Connections
 
 _DQLITE_HANDSHAKE = (1).to_bytes(8, "little")
 _MANY_SEGMENTS = 20

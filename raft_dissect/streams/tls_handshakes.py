@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.values.observations import Abort
+from raft_dissect.observed.observations import Abort
 from raft_dissect.wire.tls_handshake import ALERTS, validity
 
 if TYPE_CHECKING:
+    from raft_dissect.observed.observations import Connections, Observations
     from raft_dissect.values import Place
-    from raft_dissect.values.observations import Connections, Observations
 
 CHANGE_CIPHER, ALERT, HANDSHAKE, APPLICATION_DATA = 20, 21, 22, 23
 ENCRYPTED_ALERT = 19

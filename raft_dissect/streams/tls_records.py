@@ -5,15 +5,15 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
+from raft_dissect.observed.observations import End, TlsRecord
+from raft_dissect.observed.saturation import Saturation
 from raft_dissect.streams import tls_handshakes
 from raft_dissect.util import octets
 from raft_dissect.values.messages import Place
-from raft_dissect.values.observations import End, TlsRecord
-from raft_dissect.values.saturation import Saturation
 
 if TYPE_CHECKING:
-    from raft_dissect.values.activity import Activity
-    from raft_dissect.values.observations import ObservedConnection
+    from raft_dissect.observed.activity import Activity
+    from raft_dissect.observed.observations import ObservedConnection
 
 # Private names are C constants in the compiled build.
 _APPLICATION_DATA, _ENCRYPTED_ALERT = tls_handshakes.APPLICATION_DATA, tls_handshakes.ENCRYPTED_ALERT

@@ -4,7 +4,7 @@ import cython
 
 from raft_dissect.streams.directions cimport Direction
 from raft_dissect.util cimport octets
-from raft_dissect.values.client_activity cimport ServerActivity, Session
+from raft_dissect.observed.client_activity cimport ServerActivity, Session
 
 cdef bint COMPILED
 cdef long long _LONG_WAIT, _LONG_NS, _MEMBERS_POLL_NS

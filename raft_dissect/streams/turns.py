@@ -1,7 +1,7 @@
 """Tracks dqlite clients from the first bytes of each request and response, cheaply enough to run in every command.
 
 A client and its server take turns, so a message starts whenever the sending side changes. Nothing is reassembled, and
-only the first word of a statement is read. The result types are in `values/client_activity.py`.
+only the first word of a statement is read. The result types are in `observed/client_activity.py`.
 """
 
 from __future__ import annotations
@@ -9,14 +9,15 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
+from raft_dissect.observed import client_activity
+from raft_dissect.observed.client_activity import REQUEST_TYPES, ClientActivity, Refusal, Session, may_be_equal
 from raft_dissect.util import octets
-from raft_dissect.values import ClientWait, client_activity
-from raft_dissect.values.client_activity import REQUEST_TYPES, ClientActivity, Refusal, Session, may_be_equal
+from raft_dissect.values import ClientWait
 from raft_dissect.wire.errors import MalformedError
 
 if TYPE_CHECKING:
+    from raft_dissect.observed.client_activity import Fault, Request
     from raft_dissect.streams.directions import Direction
-    from raft_dissect.values.client_activity import Fault, Request
 
 COMPILED = not __file__.endswith(".py")
 

@@ -26,9 +26,9 @@ from raft_dissect.values.batches import PacketBlock
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
+    from raft_dissect.capture.running_time import Item
     from raft_dissect.capture.tshark import Answer
     from raft_dissect.tls.keylog import KeyLog
-    from raft_dissect.values.capture_time import Item
 
 GRACE_NS = 1_000_000_000
 """How long to wait for a reordered packet, in capture time. The stream engine uses the same grace period."""

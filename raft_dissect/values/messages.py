@@ -10,7 +10,7 @@ from raft_dissect.util.percentiles import Histogram
 from raft_dissect.values.members import MemberList
 
 if TYPE_CHECKING:
-    from raft_dissect.values.observations import ObservedConnection
+    from raft_dissect.observed.observations import ObservedConnection
 
 _MAX_CACHED_LENGTH = 64
 """Maximum length in bytes of a header whose decoding is cached."""

@@ -5,8 +5,8 @@ import pytest
 from raft_dissect import analyze, health
 from raft_dissect.cluster.facts import Backlog
 from raft_dissect.diagnosis.lagging import lagging_followers
+from raft_dissect.observed.saturation import Saturation
 from raft_dissect.values import Place
-from raft_dissect.values.saturation import Saturation
 from tests.support.build.capture_files import pcap
 from tests.support.build.empty_facts import NOTHING
 from tests.support.build.scripts import Script

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raft_dissect import wire
+from raft_dissect.observed import observations
 from raft_dissect.streams import Engine, engine
-from raft_dissect.values import Diagnostic, Message, Packet, TransportEvent, observations
+from raft_dissect.values import Diagnostic, Message, Packet, TransportEvent
 from raft_dissect.wire import table
 from tests.support.build import golden_streams
 from tests.support.build.golden_streams import USUAL, GoldenStream

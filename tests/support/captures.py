@@ -9,10 +9,10 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple, get_args
 
 from raft_dissect.capture import open_capture
+from raft_dissect.observed.observations import EvidenceKind
 from raft_dissect.streams import Engine, Statistics
 from raft_dissect.values import Diagnostic, HostNotice, MemberList, Message, Packet, ProcessEvent
 from raft_dissect.values.batches import PacketBlock, PacketColumns
-from raft_dissect.values.observations import EvidenceKind
 from tests.support.build.packets import Address
 from tests.support.effort import EVERY
 from tests.support.paths import PCAPS, TEST_DATA
@@ -20,8 +20,8 @@ from tests.support.paths import PCAPS, TEST_DATA
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
+    from raft_dissect.observed.observations import Observations
     from raft_dissect.values import DiagnosticKind, Event
-    from raft_dissect.values.observations import Observations
 
 RUNS = sorted((path.name.removesuffix(".truth.json") for path in PCAPS.glob("*.truth.json")), key=len, reverse=True)
 """Names of all runs; `NAME.truth.json` is what the servers logged, `NAME.pcap` the whole traffic if it is there."""

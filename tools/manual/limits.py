@@ -131,10 +131,10 @@ LIMITS = {
         Limit("list in a Cluster response", "streams.member_lists:_MAX_WORDS", _words, "the list is not used"),
     ),
     "SQL of clients": (
-        Limit("request that a finding quotes", "values.client_activity:MAX_TEXT", _size, "the rest is not read"),
+        Limit("request that a finding quotes", "observed.client_activity:MAX_TEXT", _size, "the rest is not read"),
         Limit(
             "runs of failures, and long waits, per server",
-            "values.client_activity:MAX_RUNS",
+            "observed.client_activity:MAX_RUNS",
             _count,
             "the oldest are no longer reported",
         ),
@@ -247,13 +247,13 @@ LIMITS = {
         ),
         Limit(
             "observed pairs of host and address",
-            "values.observations:MAX_ROUTES",
+            "observed.observations:MAX_ROUTES",
             _count,
             "the least recently used are forgotten",
         ),
         Limit(
             "periods of activity per pair",
-            "values.activity:MAX_INTERVALS",
+            "observed.activity:MAX_INTERVALS",
             _count,
             "the oldest are merged; their pauses are no longer evidence",
         ),

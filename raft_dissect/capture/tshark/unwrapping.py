@@ -13,8 +13,8 @@ from raft_dissect.values.batches import PacketBlock
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from raft_dissect.capture.running_time import Item
     from raft_dissect.capture.tshark.process import Answer
-    from raft_dissect.values.capture_time import Item
 
 _PREFERENCES = (
     "tcp.analyze_sequence_numbers:FALSE",

@@ -11,19 +11,19 @@ from raft_dissect.cluster.leadership.timeouts import DQLITE, from_heartbeat
 from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, RaftLink, topology
 from raft_dissect.cluster.state.conclusions import concluded
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.tls.estimates.estimates import heartbeat, leaders
 from raft_dissect.util.addresses import split
 from raft_dissect.values import Endpoint, Place
-from raft_dissect.values.activity import PAUSE_NS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.estimated.discovery import EstimatedClusters
     from raft_dissect.cluster.facts import Backlog, LeaderlessEnd, ServerName
+    from raft_dissect.observed.observations import Observations
     from raft_dissect.tls.estimates.links import EncryptedLink
     from raft_dissect.tls.estimates.traffic import EncryptedTraffic
-    from raft_dissect.values.observations import Observations
 
 _MIN_REQUESTS = 3
 """Minimum number of unanswered requests for a follower to count as silent."""

@@ -18,10 +18,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import BacklogEvidence
+    from raft_dissect.observed.observations import Observations, ObservedConnection
     from raft_dissect.tls.estimates.links import Burst, EncryptedLink
     from raft_dissect.tls.estimates.throughput import Usage
     from raft_dissect.tls.estimates.traffic import EncryptedTraffic
-    from raft_dissect.values.observations import Observations, ObservedConnection
 
 _STEP = 2
 """Length in seconds of the intervals in which two followers' traffic is compared."""

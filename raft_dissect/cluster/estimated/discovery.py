@@ -15,9 +15,9 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.estimated.analysis import EstimatedAnalysis
     from raft_dissect.cluster.facts import Backlog, Unreached
+    from raft_dissect.observed.observations import Observations
     from raft_dissect.tls.estimates.traffic import EncryptedTraffic
     from raft_dissect.values.batches import MessageBatch
-    from raft_dissect.values.observations import Observations
 
 _WELL_KNOWN = 1024
 """Ports below this belong to other services."""

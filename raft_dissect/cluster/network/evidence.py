@@ -8,22 +8,22 @@ from __future__ import annotations
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.util.addresses import split
 from raft_dissect.util.percentiles import Histogram
 from raft_dissect.values import Endpoint, Place
-from raft_dissect.values.activity import PAUSE_NS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
     from raft_dissect.cluster.facts import ServerName
+    from raft_dissect.observed.activity import Timeline
+    from raft_dissect.observed.client_activity import ServerActivity
+    from raft_dissect.observed.hardware import Claim
+    from raft_dissect.observed.observations import Connections, EvidenceKind, Observations, ObservedConnection
     from raft_dissect.util.percentiles import Spread
     from raft_dissect.values import ProcessEvent
-    from raft_dissect.values.activity import Timeline
-    from raft_dissect.values.client_activity import ServerActivity
-    from raft_dissect.values.hardware import Claim
     from raft_dissect.values.members import MemberList
-    from raft_dissect.values.observations import Connections, EvidenceKind, Observations, ObservedConnection
 
 
 class SilentPeriod(NamedTuple):

@@ -13,8 +13,8 @@ from raft_dissect.cluster.facts import FIRST_EVENTS, PathEvent, PathFact
 from raft_dissect.cluster.network.evidence import RaftLink, Topology, topology
 from raft_dissect.cluster.servers.address_history import AddressHistory
 from raft_dissect.cluster.tail import tail_since
+from raft_dissect.observed.observations import Connections, Observations
 from raft_dissect.util.percentiles import Histogram
-from raft_dissect.values.observations import Connections, Observations
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.observed.hardware import Claim
     from raft_dissect.values import Place
-    from raft_dissect.values.hardware import Claim
 
 _MIN_CHANGES = 2
 """Minimum number of MAC address changes that indicates a conflict. A single change may mean that the server moved."""

@@ -19,8 +19,8 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.observed.observations import Abort
     from raft_dissect.values import Place
-    from raft_dissect.values.observations import Abort
 
 _PROBE_NS = 35_000_000_000
 """The members of a working cluster connect to each other this often: go-dqlite adjusts roles every 30 s."""

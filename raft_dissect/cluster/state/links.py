@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, LinkFaultKind, ServerName, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.observed.observations import Loss
     from raft_dissect.values import Place
-    from raft_dissect.values.observations import Loss
 
 _FAILURES = ("unanswered", "unacknowledged", "unresolved", "unreachable", "rejected")
 _SUSTAINED_NS = 1_500_000_000

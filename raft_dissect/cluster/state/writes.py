@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.observed.client_activity import LONG_NS
 from raft_dissect.util.percentiles import median
 from raft_dissect.values import Place
-from raft_dissect.values.client_activity import LONG_NS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

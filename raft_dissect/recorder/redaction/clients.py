@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, cast
 
 from raft_dissect.anonymous import clients
 from raft_dissect.anonymous.identifiers import Identifiers
+from raft_dissect.observed.client_activity import MAX_TEXT
 from raft_dissect.recorder.redaction.names import Unchanged
 from raft_dissect.recorder.redaction.parts import Part
 from raft_dissect.values import Place
-from raft_dissect.values.client_activity import MAX_TEXT
 from raft_dissect.values.clients import ClientMessage
 from raft_dissect.wire import MalformedError, may_be_statement
 from raft_dissect.wire.client_codec import HEAD, decode_response, encode_response

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
+from raft_dissect.observed.activity import PAUSE_NS, Timeline
 from raft_dissect.tls.estimates.facts import (
     SealedBurst,
     SealedConnection,
@@ -15,7 +16,6 @@ from raft_dissect.tls.estimates.facts import (
 )
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint
-from raft_dissect.values.activity import PAUSE_NS, Timeline
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence

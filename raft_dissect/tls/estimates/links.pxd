@@ -2,7 +2,7 @@
 
 import cython
 
-from raft_dissect.values.activity cimport Activity
+from raft_dissect.observed.activity cimport Activity
 
 cdef long long _MIN_INTERVAL_NS, _MIN_REQUESTS, _MIN_RUN_NS, _MAX_MEAN_NS, _BURST_PAUSE_NS, _MIN_BURST, _MIN_CUT
 cdef long long _IN_USE, _MIN_MESSAGE, _PAUSE_NS

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.observed.activity import PAUSE_NS, Activity
+from raft_dissect.observed.observations import Connections
 from raft_dissect.tls.estimates.roles import MIN_MESSAGE, is_response
 from raft_dissect.tls.estimates.throughput import Throughput
-from raft_dissect.values.activity import PAUSE_NS, Activity
-from raft_dissect.values.observations import Connections
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
+    from raft_dissect.observed.observations import ObservedConnection, TlsRecord
     from raft_dissect.values import Endpoint, Place
-    from raft_dissect.values.observations import ObservedConnection, TlsRecord
 
 MAX_KEPT = 10_000
 """Maximum number of request runs, and of bursts, kept per link; the oldest are dropped."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from raft_dissect.values.observations import TlsRecord
+    from raft_dissect.observed.observations import TlsRecord
 
 MIN_MESSAGE = 48
 """The size of the smallest record that holds a Raft message. Shorter records are alerts, pings and client headers."""

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
+from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.tls.estimates.aliases import attributed
 from raft_dissect.tls.estimates.links import EncryptedLink, feed_links
 from raft_dissect.tls.estimates.roles import Candidate
-from raft_dissect.values.activity import PAUSE_NS
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 
+    from raft_dissect.observed.observations import ObservedConnection, TlsRecord
     from raft_dissect.values import Endpoint, Place
-    from raft_dissect.values.observations import ObservedConnection, TlsRecord
 
 _T = TypeVar("_T")
 MAX_CONNECTIONS = 10_000

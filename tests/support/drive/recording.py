@@ -13,6 +13,7 @@ from raft_dissect.capture import open_capture
 from raft_dissect.capture.capturing import Capturing, SourceStatistics
 from raft_dissect.capture.interfaces.names import InterfaceNames
 from raft_dissect.capture.interfaces.ring_scan import RingColumns
+from raft_dissect.capture.running_time import RunningTime
 from raft_dissect.capture.shutdown import Shutdown
 from raft_dissect.dissection import Dissection
 from raft_dissect.live.loop import Loop
@@ -22,7 +23,6 @@ from raft_dissect.recorder.view import Recorder, Settings
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import CaptureProblem, Packet, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
-from raft_dissect.values.capture_time import RunningTime
 from tests.support.build.scripts import Script
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from raft_dissect.capture.running_time import Item, RunningTime, Ticks
 from raft_dissect.values import CaptureProblem, Packet, TimePassed
-from raft_dissect.values.capture_time import Item, RunningTime, Ticks
 from tests.support import captures
 from tests.support.build.capture_files import FIRST, SECOND, packet, pcap
 from tests.support.drive.command import run

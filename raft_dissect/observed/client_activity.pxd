@@ -2,7 +2,7 @@
 
 import cython
 
-from raft_dissect.values.activity cimport Activity
+from raft_dissect.observed.activity cimport Activity
 
 cdef Py_ssize_t _QUICK
 

@@ -11,21 +11,21 @@ from collections import deque
 from operator import attrgetter
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from raft_dissect.observed.activity import PAUSE_NS, Activity, Timeline
+from raft_dissect.observed.client_activity import ClientActivity
+from raft_dissect.observed.hardware import HardwareAddresses
+from raft_dissect.observed.heartbeats import ExpectedHeartbeats
 from raft_dissect.util.addresses import split
 from raft_dissect.util.percentiles import Histogram
 from raft_dissect.util.units import NEVER_NS
-from raft_dissect.values.activity import PAUSE_NS, Activity, Timeline
-from raft_dissect.values.client_activity import ClientActivity
-from raft_dissect.values.hardware import HardwareAddresses
-from raft_dissect.values.heartbeats import ExpectedHeartbeats
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
+    from raft_dissect.observed.saturation import Saturation
     from raft_dissect.streams.tls_handshakes import Handshake
     from raft_dissect.values.members import MemberList
     from raft_dissect.values.messages import Endpoint, Place, ProcessEvent
-    from raft_dissect.values.saturation import Saturation
     from raft_dissect.wire.tls_handshake import Validity
 
 MAX_ROUTES = 20_000

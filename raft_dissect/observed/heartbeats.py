@@ -6,7 +6,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from raft_dissect.values.activity import Activity
+    from raft_dissect.observed.activity import Activity
 
 OVERDUE_NS = 1_100_000_000
 """A sender is overdue after this much silence.

@@ -10,15 +10,15 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from raft_dissect.values.activity import Activity
+from raft_dissect.observed.activity import Activity
 from raft_dissect.values.messages import Place
 from raft_dissect.wire.table import DQLITE_REQUESTS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from raft_dissect.observed.observations import ObservedConnection, TlsRecord
     from raft_dissect.values.messages import Stream
-    from raft_dissect.values.observations import ObservedConnection, TlsRecord
 
 MAX_SERVERS = 256
 """Maximum listening addresses whose clients are tracked. The oldest is dropped."""

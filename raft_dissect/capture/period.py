@@ -13,7 +13,7 @@ from raft_dissect.values.batches import PacketBlock
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from raft_dissect.values.capture_time import Item
+    from raft_dissect.capture.running_time import Item
     from raft_dissect.values.selection import Moment
 
 _ALWAYS = 2**62
