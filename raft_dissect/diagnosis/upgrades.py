@@ -77,7 +77,7 @@ def _members(response: bytes) -> list[_Member]:
 def _described(facts: ClusterFacts, evidence: Evidence, members: Sequence[_Member]) -> tuple[str, list[ServerName]]:
     """Name the members that appear as servers in the capture, and give only a count of the others."""
     known = {server.name for server in facts.servers} | {absence.server for absence in facts.absences}
-    names = [name for member in members if member.address and (name := evidence.name_at(member.address)) in known]
+    names = [name for member in members if member.address and (name := evidence.directory.at(member.address)) in known]
     others = len(members) - len(names)
     if not names:
         return counted(others, "member"), names

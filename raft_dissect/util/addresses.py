@@ -22,6 +22,19 @@ def is_literal(host: str) -> bool:
     return ":" in host or host.replace(".", "").isdigit()
 
 
+def canonical(host: str) -> str:
+    """Return a host as packets show it: an IPv6 address compressed, in lower case and without a zone."""
+    if ":" not in host:
+        return host
+    from ipaddress import IPv6Address  # imported lazily: start-up time
+
+    try:
+        address = IPv6Address(host.partition("%")[0])
+    except ValueError:
+        return host
+    return str(address.ipv4_mapped or address)
+
+
 def is_loopback(host: str) -> bool:
     """Whether a host is a loopback IP address."""
     return host.startswith("127.") or host == "::1"

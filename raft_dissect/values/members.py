@@ -21,6 +21,8 @@ class Member(NamedTuple):
     """The Raft server id, if the source provides it."""
     name: str | None = None
     """The member's name in LXD or Incus, if the source provides it."""
+    resolved: tuple[str, ...] | None = None
+    """The IP addresses of a DNS name: empty if the name does not resolve, and None if it was not looked up."""
 
 
 class MemberList(NamedTuple):

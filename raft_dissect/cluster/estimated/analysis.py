@@ -9,6 +9,7 @@ from raft_dissect.cluster.estimated.backlogs import backlogs
 from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Leadership, LeaderUnknown, ServerFact, Silence
 from raft_dissect.cluster.leadership.timeouts import DQLITE, from_heartbeat
 from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, RaftLink, topology
+from raft_dissect.cluster.servers.directory import Binding, Directory, hosts_of
 from raft_dissect.cluster.state.conclusions import concluded
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.observed.activity import PAUSE_NS
@@ -66,10 +67,12 @@ class EstimatedAnalysis:
 
     def evidence(self, end_ns: int) -> Evidence:
         """Return the observations of this cluster up to the given time, in nanoseconds since the epoch."""
-        addresses: dict[ServerName, set[str]] = {host: {self._address(host)} for host in self.hosts}
+        bindings = [Binding(host, self._address(host), "listens") for host in self.hosts]
+        bindings += [Binding(link.sender, link.source, "sends_from") for link in self._links if not link.candidates]
         links = (RaftLink(link.sender, link.receiver.host, link.connections) for link in self._links)
-        sources: dict[ServerName, set[str]] = {link.sender: {link.source} for link in self._links}
-        return Evidence(self._observations, topology(links, addresses, sources), Place(end_ns, 0), self._is_bulk)
+        return Evidence(
+            self._observations, topology(links, Directory(self.hosts, bindings)), Place(end_ns, 0), self._is_bulk
+        )
 
     def facts(self, end_ns: int, *, since_ns: int | None = None) -> ClusterFacts:
         """Return the facts at `end_ns`. With `since_ns`, faults that ended long before that time may be omitted."""
@@ -108,7 +111,7 @@ class EstimatedAnalysis:
         if alias := next((link.sender for link in self._links if link.source == host != link.sender), None):
             return alias
         listed = self._observations.supplied_members
-        is_listed = listed is not None and any(split(member.address)[0] == host for member in listed.members)
+        is_listed = listed is not None and any(host in hosts_of(member) for member in listed.members)
         is_tried = any(str(Endpoint(host, known)) in self._observations.routes for known in self.ports)
         return host if host in self.hosts or is_listed or is_tried else None
 

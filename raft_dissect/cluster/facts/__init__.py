@@ -29,7 +29,14 @@ from raft_dissect.cluster.facts.leadership import (
     UnseenLeader,
     leader_at,
 )
-from raft_dissect.cluster.facts.membership import AddressChange, ConfigurationChange, ConfigurationFact, Roster
+from raft_dissect.cluster.facts.membership import (
+    AddressChange,
+    ConfigurationChange,
+    ConfigurationFact,
+    ListMismatch,
+    ListProblem,
+    Roster,
+)
 from raft_dissect.cluster.facts.network import (
     FIRST_EVENTS,
     PathEvent,
@@ -81,6 +88,8 @@ __all__ = [
     "Leadership",
     "LinkFault",
     "LinkFaultKind",
+    "ListMismatch",
+    "ListProblem",
     "PathEvent",
     "PathEventKind",
     "PathFact",

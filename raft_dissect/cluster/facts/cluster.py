@@ -15,7 +15,7 @@ from raft_dissect.cluster.facts.leadership import (
     UnseenLeader,
     leader_at,
 )
-from raft_dissect.cluster.facts.membership import AddressChange, ConfigurationFact, Roster
+from raft_dissect.cluster.facts.membership import AddressChange, ConfigurationFact, ListMismatch, Roster
 from raft_dissect.cluster.facts.network import PathFact, Traffic, Unreached
 from raft_dissect.cluster.facts.replication import (
     Backlog,
@@ -28,6 +28,7 @@ from raft_dissect.cluster.facts.replication import (
 )
 from raft_dissect.cluster.facts.servers import Incompatibility, ServerFact, ServerName, TwoHosts
 from raft_dissect.cluster.leadership.timeouts import C_RAFT
+from raft_dissect.cluster.timing import Timing, timing
 from raft_dissect.values import Place
 
 
@@ -95,6 +96,13 @@ class ClusterFacts(NamedTuple):
     """The latest committed entry or successful client write; None if client writes have been failing since then."""
     client_latencies: tuple[tuple[ServerName, float], ...] = ()
     """For each server, the median latency in seconds of its clients' latest 1000 commits."""
+    list_mismatch: ListMismatch | None = None
+    """What could not be matched between the latest member list and the capture."""
+
+    @property
+    def timing(self) -> Timing:
+        """The heartbeat interval, and the durations that follow from the cluster's timers."""
+        return timing(self.election_timeout_seconds)
 
     @property
     def configuration(self) -> ConfigurationFact | None:

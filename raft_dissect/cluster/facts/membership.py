@@ -7,6 +7,7 @@ from raft_dissect.cluster.facts.servers import ServerName
 from raft_dissect.values import Place
 
 ConfigurationChange = Literal["bootstrap", "added", "promoted", "demoted", "removed", "several"]
+ListProblem = Literal["no_roles", "no_voters", "unresolved", "other_cluster", "outdated"]
 
 
 class ConfigurationFact(NamedTuple):
@@ -47,3 +48,16 @@ class Roster(NamedTuple):
     voters: tuple[ServerName, ...]
     others: tuple[ServerName, ...]
     """Stand-bys and spares."""
+
+
+class ListMismatch(NamedTuple):
+    """The differences between the latest member list and the servers in the capture."""
+
+    place: Place | None
+    """None if the user supplied the list."""
+    problem: ListProblem | None
+    """Why the list's roles cannot be used; None if they are used."""
+    unresolved: tuple[str, ...]
+    """The listed DNS names that nothing in the capture ties to an address."""
+    unlisted: tuple[ServerName, ...]
+    """The servers that match no entry."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.util.addresses import split
 from raft_dissect.util.percentiles import Histogram
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
     from raft_dissect.cluster.facts import ServerName
+    from raft_dissect.cluster.servers.directory import Directory
     from raft_dissect.observed.activity import Timeline
     from raft_dissect.observed.client_activity import ServerActivity
     from raft_dissect.observed.hardware import Claim
@@ -120,27 +122,20 @@ class RaftLink(NamedTuple):
 
 
 class Topology(NamedTuple):
-    """The links, addresses and hosts of a cluster's servers."""
+    """The links and addresses of a cluster's servers."""
 
     links: Mapping[ServerName, Sequence[RaftLink]]
     """The Raft links, indexed by both sender and receiver."""
-    addresses: Mapping[ServerName, Collection[str]]
-    """The listening addresses of each server."""
-    hosts: Mapping[ServerName, Collection[str]]
-    ports: Collection[int]
+    directory: Directory
 
 
-def topology(
-    links: Iterable[RaftLink], addresses: Mapping[ServerName, set[str]], sources: Mapping[ServerName, set[str]]
-) -> Topology:
-    """Index the links of a cluster, with the addresses at which its servers listen and the hosts they connect from."""
+def topology(links: Iterable[RaftLink], directory: Directory) -> Topology:
+    """Index the links of a cluster."""
     by_end: dict[ServerName, list[RaftLink]] = {}
     for link in links:
         for name in {link.sender, link.receiver}:
             by_end.setdefault(name, []).append(link)
-    hosts = {name: {split(address)[0] for address in own} | sources.get(name, set()) for name, own in addresses.items()}
-    ports = {split(address)[1] for own in addresses.values() for address in own}
-    return Topology(by_end, addresses, hosts, {int(port) for port in ports if port.isdecimal() and len(port) < 6})
+    return Topology(by_end, directory)
 
 
 class Evidence:
@@ -155,7 +150,7 @@ class Evidence:
     ) -> None:
         """`is_bulk(sender, receiver)` is true while a long message is in transit, so that no response is due yet."""
         self._observations = observations
-        self._where = where
+        self._links, self.directory = where
         self.end = end
         self.is_bulk = is_bulk
         self.sees_tcp = observations.sees_tcp
@@ -170,21 +165,11 @@ class Evidence:
 
     def hosts(self, name: ServerName) -> Collection[str]:
         """Return the hosts of a server. A server that is known only as a destination is named after its host."""
-        return self._where.hosts.get(name) or [str(name)]
-
-    def addresses(self, name: ServerName) -> Collection[str]:
-        """Return the addresses at which a server listens."""
-        known = self._where.addresses.get(name)
-        return known or [str(Endpoint(host, port)) for host in self.hosts(name) for port in self._where.ports]
-
-    def name_at(self, address: str) -> ServerName:
-        """Return the server that listens at an address."""
-        host = split(address)[0]
-        return self._listeners.get(address) or self._by_host.get(host, host)
+        return self.directory.hosts(name)
 
     def links(self, name: ServerName) -> Sequence[RaftLink]:
         """Return the Raft links from and to a server."""
-        return self._where.links.get(name, ())
+        return self._links.get(name, ())
 
     def packets(self, name: ServerName) -> LifeSigns:
         """Return the times at which a server's host sent any TCP packet."""
@@ -225,7 +210,9 @@ class Evidence:
         """
         is_multi_homed = any(len(event.hosts) > 1 for _, event in self.lifecycle)
         routes = self._observations.routes if is_multi_homed else {}
-        ours = {address: clients for address, clients in routes.items() if int(split(address)[1]) in self._where.ports}
+        ours = {
+            address: clients for address, clients in routes.items() if int(split(address)[1]) in self.directory.ports
+        }
         listeners = {split(address)[0] for address in ours}
         unknown = (route for clients in ours.values() for host, route in clients.items() if host not in listeners)
         return self._signs(unknown, "sent")
@@ -238,14 +225,14 @@ class Evidence:
     def routes(self, name: ServerName, client: ServerName | None = None) -> list[Connections]:
         """Return the connections to a server's port, from any host or from one server."""
         wanted = None if client is None else self.hosts(client)
-        found = (self._observations.routes.get(address, {}) for address in self.addresses(name))
+        found = (self._observations.routes.get(address, {}) for address in self.directory.addresses(name))
         return [route for clients in found for host, route in clients.items() if wanted is None or host in wanted]
 
     @cached_property
     def clients(self) -> list[tuple[ServerName, ServerActivity]]:
         """The decodable activity of each server's dqlite clients."""
         observed = self._observations.clients.servers.items()
-        return [(name, clients) for address, clients in observed if (name := self._listener(address)) is not None]
+        return [(name, clients) for address, clients in observed if (name := self.directory.at(address)) is not None]
 
     @property
     def writes(self) -> LifeSigns:
@@ -254,7 +241,7 @@ class Evidence:
 
     def idle_clients(self, name: ServerName, until: Place) -> list[Endpoint]:
         """Return a server's clients that connected before the capture began and sent nothing up to `until`."""
-        addresses = self.addresses(name)
+        addresses = self.directory.addresses(name)
         return sorted(
             connection.client
             for connection in self._observations.clients.preexisting
@@ -266,18 +253,12 @@ class Evidence:
     def encrypted_requests(self) -> Iterator[tuple[ServerName, ObservedConnection, Place]]:
         """Yield the TLS connections to each server that seem to carry SQL statements, with their latest request."""
         for connection, asked in self._observations.clients.encrypted.items():
-            if connection.server.port in self._where.ports and (name := self._listener(str(connection.server))):
+            if connection.server.port in self.directory.ports and (name := self.directory.at(str(connection.server))):
                 yield name, connection, asked
 
     def sent_large_ns(self, name: ServerName) -> int:
         """Return the last time at which a server sent a TLS record that may hold a log entry; 0 if it never did."""
         return max(self._observations.clients.large_ns.get(host, 0) for host in self.hosts(name))
-
-    def _listener(self, address: str) -> ServerName | None:
-        """Return the server at an address. A server that is known only as a destination is named after its host."""
-        host, port = split(address)
-        is_ours = int(port) in self._where.ports
-        return self._listeners.get(address) or (self._by_host.get(host, host) if is_ours else None)
 
     def unattributed(self, name: ServerName) -> list[RaftLink]:
         """Return the busy Raft links to a server from senders that no peer connects to, as happens behind NAT."""
@@ -306,12 +287,12 @@ class Evidence:
     def clients_at(self, mac: str) -> list[str]:
         """Return the hosts that use the given MAC address and have connected to a server's port."""
         hosts = [host for host, claims in self._observations.hardware.claims.items() if claims[-1].mac == mac]
-        return [host for host in hosts if any(host in self._observations.routes.get(at, ()) for at in self._listeners)]
+        return [host for host in hosts if any(host in clients for _, clients in self._ports)]
 
     def is_listed(self, name: ServerName) -> bool:
         """Whether a member list includes a server."""
-        hosts = self.hosts(name)
-        return any(split(member.address)[0] in hosts for listed in self.member_lists for member in listed.members)
+        members = (member for listed in self.member_lists for member in listed.members)
+        return any(host in self.hosts(name) for member in members for host in hosts_of(member))
 
     @cached_property
     def member_lists(self) -> list[MemberList]:
@@ -323,29 +304,28 @@ class Evidence:
     @cached_property
     def contacts(self) -> list[tuple[ServerName, ServerName, Connections]]:
         """Every route from a server's host to a port of the cluster, with the servers at both ends."""
-        found = []
-        for address, clients in self._observations.routes.items():
-            if int(split(address)[1]) in self._where.ports:
-                listener = self.name_at(address)
-                # A port may have thousands of clients, and a cluster has few hosts.
-                found += [(name, listener, clients[host]) for host, name in self._by_host.items() if host in clients]
+        # A port may have thousands of clients, and a cluster has few hosts.
+        members = self.directory.by_host.items()
+        found = ((name, to, clients[host]) for to, clients in self._ports for host, name in members if host in clients)
         return [contact for contact in found if contact[0] != contact[1]]
 
     @cached_property
     def visits(self) -> list[tuple[ServerName, ServerName, Connections]]:
         """Like `contacts`, but from any host. A host without a known server is named by its address."""
-        return [
-            (self._by_host.get(host, host), self.name_at(address), route)
-            for address, clients in self._observations.routes.items()
-            if int(split(address)[1]) in self._where.ports
-            for host, route in clients.items()
-        ]
+        return [(self.directory.on(host), to, route) for to, clients in self._ports for host, route in clients.items()]
+
+    @cached_property
+    def _ports(self) -> list[tuple[ServerName, dict[str, Connections]]]:
+        """The listener of each address with a port of the cluster, and the routes to it by client host."""
+        routes = self._observations.routes.items()
+        return [(name, clients) for address, clients in routes if (name := self.directory.at(address)) is not None]
 
     @cached_property
     def lifecycle(self) -> list[tuple[ServerName, ProcessEvent]]:
         """The starts and exits of traced processes that are servers of this cluster."""
         events = (event for event in self._observations.lifecycle if event.place.time_ns <= self.end.time_ns)
-        named = ((next((self._by_host[host] for host in e.hosts if host in self._by_host), None), e) for e in events)
+        known = self.directory.by_host
+        named = ((next((known[host] for host in event.hosts if host in known), None), event) for event in events)
         return [(name, event) for name, event in named if name is not None]
 
     @cached_property
@@ -376,23 +356,10 @@ class Evidence:
             host: clients
             for address, clients in self._observations.routes.items()
             for host, port in [split(address)]
-            if int(port) in self._where.ports and host not in own
+            if int(port) in self.directory.ports and host not in own
         }
         routes = (clients[host] for listener, clients in ours.items() for host in (ours.keys() & clients) - {listener})
         return self._signs(routes, "refused").last_until(self.end.time_ns) is not None
-
-    @cached_property
-    def _listeners(self) -> dict[str, ServerName]:
-        return {address: name for name, addresses in self._where.addresses.items() for address in addresses}
-
-    @cached_property
-    def _by_host(self) -> dict[str, ServerName]:
-        """Maps each host that runs exactly one server to that server."""
-        found: dict[str, list[ServerName]] = {}
-        for name, hosts in self._where.hosts.items():
-            for host in hosts:
-                found.setdefault(host, []).append(name)
-        return {host: names[0] for host, names in found.items() if len(names) == 1}
 
     def _of_hosts(self, hosts: Iterable[str]) -> LifeSigns:
         known = self._observations.hosts

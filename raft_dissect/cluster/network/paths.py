@@ -191,7 +191,7 @@ class Paths:
         known = len(self._paths), self.history.changes, self._servers.identified, self._servers.identities.changes
         if self._topology is None or known != self._topology[0]:
             links = (RaftLink(ends[0].name, ends[1].name, path.connections) for ends, path in self._paths.items())
-            self._topology = known, topology(links, *self.history.places())
+            self._topology = known, topology(links, self.history.directory())
         return self._topology[1]
 
     def closed(self, stream: Stream, place: Place) -> None:

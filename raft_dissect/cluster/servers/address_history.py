@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.servers.directory import Binding, Directory
 from raft_dissect.util.addresses import is_place, split
 from raft_dissect.values import Endpoint
 
@@ -19,7 +20,7 @@ class AddressHistory:
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
         self.changes = 0
-        """Incremented whenever the result of `places` changes."""
+        """Incremented whenever the result of `directory` changes."""
         self._hosts: dict[str, dict[Server, None]] = {}  # the servers that connect from each host
         self._listeners: dict[str, Server] = {}  # by destination address
         self._places: dict[Server, list[tuple[str, str]]] = {}
@@ -39,19 +40,18 @@ class AddressHistory:
             if place not in places[-1:]:
                 self._places[sender] = [*(other for other in places if other != place), place]
 
-    def places(self) -> tuple[dict[ServerName, set[str]], dict[ServerName, set[str]]]:
+    def directory(self) -> Directory:
         """Return the addresses at which each server listens, and the hosts that it connects from."""
-        addresses: dict[ServerName, set[str]] = {}
-        hosts: dict[ServerName, set[str]] = {}
-        for server in self._servers.all():
-            advertised = (address for address in server.addresses if is_place(address) and address != server.host)
-            addresses[server.name] = {address for address in advertised if address not in self._listeners}
-        for address, server in self._listeners.items():
-            addresses.setdefault(server.name, set()).add(address)
-        for host, servers in self._hosts.items():
-            for server in servers:
-                hosts.setdefault(server.name, set()).add(host)
-        return addresses, hosts
+        servers = self._servers.all()
+        bindings = [
+            Binding(server.name, address, "listens")
+            for server in servers
+            for address in server.addresses
+            if is_place(address) and address != server.host and address not in self._listeners
+        ]
+        bindings += [Binding(server.name, address, "listens") for address, server in self._listeners.items()]
+        bindings += [Binding(server.name, host, "sends_from") for host, own in self._hosts.items() for server in own]
+        return Directory([server.name for server in servers], bindings)
 
     def on(self, host: str) -> Server | None:
         """Return the server on a host; None unless there is exactly one."""

@@ -12,7 +12,7 @@ from raft_dissect.cluster.state.backlogs import backlogs, is_congested
 from raft_dissect.cluster.state.forgotten import with_forgotten
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.links import blocked_links, lossy_links, outages, silent_links
-from raft_dissect.cluster.state.rosters import rosters
+from raft_dissect.cluster.state.rosters import with_rosters
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -33,7 +33,7 @@ def concluded(
     recent_ns = 0 if since_ns is None else since_ns - thresholds.RECENT_NS
     if _vantage_is_flooded(facts, evidence):
         evidence.vantage = None
-    facts = facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp, rosters=rosters(facts, evidence))
+    facts = with_rosters(facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp), evidence)
     if evidence.has_drops:
         facts = drops.without_dropped_responses(facts, evidence)
     # Failed attempts at a server's former address do not show that it is missing.

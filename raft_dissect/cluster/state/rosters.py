@@ -1,59 +1,120 @@
-"""Map the member lists from `Cluster` responses and `--members` to the server names of the capture."""
+"""Match the member lists from `Cluster` responses and `--members` to the servers of the capture.
+
+A listed member without traffic is still a member, and an unlisted server does not invalidate a list. Whatever cannot be
+matched is returned as a `ListMismatch`.
+"""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.facts import Roster
-from raft_dissect.cluster.thresholds import FOLLOWING_NS
-from raft_dissect.util.addresses import split
+from raft_dissect.cluster.facts import ListMismatch, Roster
+from raft_dissect.cluster.servers.directory import hosts_of
+from raft_dissect.cluster.state.moves import old_names
+from raft_dissect.util.addresses import is_literal, split
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
-    from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from collections.abc import Mapping, Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts, ListProblem, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.values.members import Member, MemberList
 
 
-def rosters(facts: ClusterFacts, evidence: Evidence) -> tuple[Roster, ...]:
-    """Return each member list that differs from the previous one, starting with the list given by the user."""
+def with_rosters(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
+    """Return the facts with each usable member list that differs from the previous one, the user's list first."""
     found: list[Roster] = []
-    previous = None
+    previous = mismatch = None
     for listed in evidence.member_lists:
-        roster = None if listed.members == previous else _roster(listed, facts, evidence)
+        if listed.members == previous:
+            continue
+        roster, unmatched = _matched(listed, facts, evidence)
         if roster is not None:
             found.append(roster)
             previous = listed.members
-    return tuple(found)
+        # A server's list that cannot be used is normally that of another cluster in the capture.
+        if roster is not None or listed.place is None:
+            mismatch = unmatched
+    return facts._replace(rosters=tuple(found), list_mismatch=mismatch) if evidence.member_lists else facts
 
 
-def _roster(listed: MemberList, facts: ClusterFacts, evidence: Evidence) -> Roster | None:
-    """Convert a member list; None if it has no roles, or omits a server that the capture shows."""
-    names = {member: _name(member, facts, evidence) for member in listed.members}
+def _matched(listed: MemberList, facts: ClusterFacts, evidence: Evidence) -> tuple[Roster | None, ListMismatch | None]:
+    names = {member: name for member in listed.members if (name := _name(member, evidence)) is not None}
+    unresolved = [member for member in listed.members if member not in names]
+    unlisted = [name for name in _present(listed, facts) if name not in names.values()]
+    assumed = _by_elimination(unresolved, unlisted, evidence)
+    names |= assumed
+    unlisted = [name for name in unlisted if name not in names.values()]
+    problem = _problem(listed, names, unlisted, facts, evidence)
+    # Names are worth reporting only while they leave a doubt about a member.
+    is_complete = bool(assumed) and (len(assumed) == 1 or all(map(facts.server, assumed.values())))
+    doubtful = () if is_complete else tuple(split(member.address)[0] for member in unresolved)
+    mismatch = (
+        ListMismatch(listed.place, problem, doubtful, tuple(unlisted)) if problem or doubtful or unlisted else None
+    )
+    if problem is not None:
+        return None, mismatch
+    voters = tuple(names[member] for member in listed.members if member.role == "voter")
+    others = tuple(names[member] for member in listed.members if member.role != "voter")
+    return Roster(listed.place, voters, others), mismatch
+
+
+def _name(member: Member, evidence: Evidence) -> ServerName | None:
+    """Return a member's name in the facts; None if it has a DNS name that nothing ties to an address."""
+    name = evidence.directory.find(member)
+    return next(filter(is_literal, hosts_of(member)), None) if name is None else name
+
+
+def _present(listed: MemberList, facts: ClusterFacts) -> list[ServerName]:
+    """Return the servers that a list should contain: those that send, and for DNS names also those that are tried."""
     since = listed.place or Place(0, 0)
-    present = {server.name for server in facts.servers if server.last_seen is not None and server.last_seen >= since}
-    if any(member.role is None for member in names) or not present or not present <= set(names.values()):
-        return None
-    spares = [name for member, name in names.items() if member.role == "spare"]
-    if listed.place is None and any(_still_follows(name, facts) for name in spares):
-        return None  # leaders do not replicate to spares, so the user's list predates a promotion
-    voters = tuple(name for member, name in names.items() if member.role == "voter")
-    others = tuple(name for member, name in names.items() if member.role != "voter")
-    return Roster(listed.place, voters, others) if voters else None
+    names = [server.name for server in facts.servers if server.last_seen is not None and server.last_seen >= since]
+    if not all(is_literal(split(member.address)[0]) for member in listed.members):
+        names += [*(server.name for server in facts.servers), *(failure.receiver for failure in facts.unreached)]
+    old = old_names(facts)
+    return [name for name in dict.fromkeys(names) if name not in old]
 
 
-def _still_follows(name: ServerName, facts: ClusterFacts) -> bool:
-    """Whether a server still responds to a leader at the end of the capture.
+def _by_elimination(
+    members: Sequence[Member], servers: Sequence[ServerName], evidence: Evidence
+) -> dict[Member, ServerName]:
+    """Assign the remaining servers to the members with unresolved names, if the roles do not depend on the order.
 
-    A candidate may simply not have learned of its demotion.
+    Members that are left over get a placeholder, unless there is no doubt about which ones they are.
     """
-    seen = facts.last_seen(name)
-    is_recent = seen is not None and facts.end is not None and facts.end.time_ns - seen.time_ns <= FOLLOWING_NS
+    if not servers:
+        return {member: split(member.address)[0] for member in members}
+    is_same_port = all(evidence.directory.at(member.address) is not None for member in members)
+    if len(servers) > len(members) or len({member.role for member in members}) > 1 or not is_same_port:
+        return {}
+    unseen = [f"unidentified-{number + 1}" for number in range(len(members) - len(servers))]
+    return dict(zip(members, [*servers, *unseen], strict=True))
+
+
+def _problem(
+    listed: MemberList,
+    names: Mapping[Member, ServerName],
+    unlisted: Sequence[ServerName],
+    facts: ClusterFacts,
+    evidence: Evidence,
+) -> ListProblem | None:
+    """Return the reason why a list's roles cannot be used; None if they can."""
+    if all(member.role != "voter" for member in listed.members):
+        return "no_voters" if listed.members and listed.members[0].role else "no_roles"
+    if len(names) < len(listed.members):
+        return "unresolved"
+    if not any(map(facts.server, names.values())):
+        return "other_cluster"
+    # Only voters lead, and a leader does not replicate to spares.
+    leader = facts.acting_leader(evidence.end.time_ns)
+    spares = (name for member, name in names.items() if member.role == "spare" and listed.place is None)
+    is_outdated = (leader is not None and leader.leader in unlisted) or any(_follows(name, facts) for name in spares)
+    return "outdated" if is_outdated else None
+
+
+def _follows(name: ServerName, facts: ClusterFacts) -> bool:
+    """Whether a server still responds to a leader. A candidate may simply not have learned of its demotion."""
+    seen, end = facts.last_seen(name), facts.end
+    is_recent = seen is not None and end is not None and end.time_ns - seen.time_ns <= facts.timing.following_ns
     return is_recent and all(election.candidate != name for election in facts.elections)
-
-
-def _name(member: Member, facts: ClusterFacts, evidence: Evidence) -> ServerName:
-    if member.id is not None and facts.server(member.id) is not None:
-        return member.id
-    name = evidence.name_at(member.address)
-    return name if facts.server(name) is not None else split(member.address)[0]
