@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.network.reach import Reachability
@@ -97,10 +98,11 @@ class EstimatedClusters:
             host, number = split(address)
             pairs = attempts.setdefault(int(number), {})
             pairs[client, host] = pairs.get((client, host), 0) + times
+        ports_tried = Counter(client for pairs in attempts.values() for client in {pair[0] for pair in pairs})
+        scanners = {client for client, ports in ports_tried.items() if ports > _MAX_PORTS}
         found = []
         for port, pairs in attempts.items():
-            is_scanning = {client for client, _ in pairs if _ports_tried(attempts, client) > _MAX_PORTS}
-            counts = {pair: times for pair, times in pairs.items() if pair[0] not in is_scanning and pair[0] != pair[1]}
+            counts = {pair: times for pair, times in pairs.items() if pair[0] not in scanners and pair[0] != pair[1]}
             hosts = {host for pair, times in counts.items() if times >= MIN_REFUSALS for host in pair}
             if port >= _WELL_KNOWN and (len(hosts) > 2 or (hosts and sum(counts.values()) >= _MANY_ATTEMPTS)):
                 found.append((hosts, {port}))
@@ -151,7 +153,3 @@ def _mutual_aborts(observations: Observations) -> Iterator[tuple[str, str, int]]
         host, port = split(address)
         if route.aborts and host in observations.routes.get(str(Endpoint(client, int(port))), ()):
             yield client, address, len(route.aborts)
-
-
-def _ports_tried(attempts: dict[int, dict[tuple[str, str], int]], client: str) -> int:
-    return sum(any(pair[0] == client for pair in pairs) for pairs in attempts.values())
