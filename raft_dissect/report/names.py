@@ -107,7 +107,7 @@ class ServerNames:
         if not self._given:
             return None
         addresses = self._addresses.get(name, ())[::-1]
-        keys = [str(name), *addresses, *map(_host, addresses)]
+        keys = [str(name), *addresses, *(split(address)[0] for address in addresses)]
         if isinstance(name, str) and self._occupants[name] == 1:  # the host of a server that is named by id
             keys += (str(id_) for id_, known in self._addresses.items() if name in _location(known))
         return next((self._given[key] for key in keys if key in self._given), None)
@@ -147,15 +147,10 @@ def _is_address(address: str) -> bool:
     return bool(address) and is_place(address)
 
 
-def _host(address: str) -> str:
-    is_bare_ipv6 = address.count(":") > 1 and not address.startswith("[")
-    return address if is_bare_ipv6 else split(address)[0]
-
-
 def _is_loopback_host(text: str) -> bool:
-    return text == _host(text) and (is_loopback(text) or text == "localhost")
+    return text == split(text)[0] and (is_loopback(text) or text == "localhost")
 
 
 def _location(addresses: tuple[str, ...]) -> list[str]:
     """Return the host of the latest address, and also the address itself if it includes a port."""
-    return list(dict.fromkeys((_host(addresses[-1]), addresses[-1]))) if addresses else []
+    return list(dict.fromkeys((split(addresses[-1])[0], addresses[-1]))) if addresses else []

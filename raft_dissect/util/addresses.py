@@ -7,9 +7,11 @@ _DEFAULT_PORT = "8080"
 
 
 def split(address: str) -> tuple[str, str]:
-    """Return the host, without IPv6 brackets, and the port of an address."""
+    """Return the host, without IPv6 brackets, and the port of an address. IPv6 has a port only after brackets."""
     host, colon, port = address.rpartition(":")
-    return (host.strip("[]"), port) if colon else (address, _DEFAULT_PORT)
+    if not colon or (":" in host and not host.endswith("]")):
+        return address.strip("[]"), _DEFAULT_PORT
+    return host.strip("[]"), port
 
 
 def is_place(address: str) -> bool:

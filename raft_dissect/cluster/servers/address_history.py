@@ -108,7 +108,7 @@ class AddressHistory:
             return unreached
         address = unreached.address
         former = self._former(new, address)
-        host = split(address)[0] if address.count(":") == 1 or address.startswith("[") else address
+        host = split(address)[0]
         return unreached._replace(receiver=host if former is None else former.name, back=unreached.back or new.added)
 
     def _former(self, new: Server, address: str) -> Server | None:
