@@ -135,7 +135,9 @@ class _Process:
         event["dur"] = max(slice_.end_ns - slice_.begin_ns, 0) / 1000
         return event
 
-    def _frame(self, place: Place) -> int | str:
+    def _frame(self, place: Place) -> int | str | None:
+        if not place.frame:
+            return None
         return f"{place.file + 1}:{place.frame}" if self._several else place.frame
 
     # Roles: non-overlapping slices on the servers' threads

@@ -36,8 +36,8 @@ class FactRecords:
         self._files = files if len(files) > 1 else ()
 
     def place(self, place: Place) -> Record:
-        """Return the frame and time of a packet, and its file if there are several files."""
-        record: Record = {"frame": place.frame, "time": self._clock.iso(place.time_ns)}
+        """Return the frame, the time and, with several files, the file. A time between packets has no frame."""
+        record: Record = {"frame": place.frame or None, "time": self._clock.iso(place.time_ns)}
         if self._files:
             record["file"] = self._files[place.file]
         return record

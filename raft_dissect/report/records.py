@@ -142,7 +142,7 @@ class MessageRecords:
 
     def _gap(self, gap: Gap) -> Record:
         return {
-            "previous_frame": gap.before.frame,
+            "previous_frame": gap.before.frame or None,
             "previous_file": self._files[gap.before.file] if self._files else None,
             "cost": gap.cost,
             "cut_message": gap.message,
@@ -160,7 +160,7 @@ def _size_of(event: Event) -> int:
 
 def place_record(place: Place, files: Sequence[str], clock: Clock) -> Record:
     """Return the frame and time of a packet, and its file unless `files` is empty."""
-    record: Record = {"frame": place.frame}
+    record: Record = {"frame": place.frame or None}
     if files:
         record["file"] = files[place.file]
     record.update(time=clock.iso(place.time_ns), time_ns=clock.nanoseconds(place.time_ns))

@@ -87,6 +87,8 @@ class _JUnitWriter:
         return "\n".join(lines)
 
     def _frame(self, place: Place) -> str:
+        if not place.frame:
+            return "-"
         return f"{place.file + 1}:{place.frame}" if len(self._audited.files) > 1 else str(place.frame)
 
 

@@ -90,7 +90,7 @@ def _result(finding: AuditFinding, numbers: dict[str, int], locator: _Locator, c
             "term": finding.term,
             "index": finding.log_index,
             "cluster": finding.cluster,
-            "lastFrame": last.frame,
+            "lastFrame": last.frame or None,
             "defects": [known.defect.id for known in finding.defects],
         },
     }
@@ -128,11 +128,11 @@ class _Locator:
 
     def location(self, place: Place) -> Record:
         file = self._files[place.file] if self._files else None
-        frame = f"frame {place.frame}"
+        frame = f"frame {place.frame}" if place.frame else self._clock.iso(place.time_ns)
         logical = {"name": frame, "fullyQualifiedName": frame if file is None else f"{_uri(file)}#{place.frame}"}
         location: Record = {
             "logicalLocations": [{**logical, "kind": "packet"}],
-            "properties": {"frame": place.frame, "time": self._clock.iso(place.time_ns)},
+            "properties": {"frame": place.frame or None, "time": self._clock.iso(place.time_ns)},
         }
         if file is not None:
             location["physicalLocation"] = {

@@ -49,6 +49,5 @@ def _rows(
         record = placed(records.record(event), files[event.place.file] if files else None)
         details = {key: value for key, value in record.items() if key.removesuffix(SUFFIX) not in EVENTS}
         record.update(cluster=event.cluster + 1, text=text.sentence(event), details=json.dumps(details))
-        record.update(frame=event.place.frame or None)  # frame 0 marks the end of the capture
         record.setdefault("server", record.get("name"))
         yield row_of(EVENTS, record)

@@ -139,6 +139,6 @@ class _Values:
             return time(value.time_ns)
         if part == "file":
             return self._files[value.file] if self._files else None
-        if part == "file:frame" and len(self._files) > 1:
+        if part == "file:frame" and len(self._files) > 1 and value.frame:
             return f"{value.file + 1}:{value.frame}"
         return value.frame or None  # frame 0 marks the end of the capture

@@ -87,7 +87,7 @@ def _leading(facts: ClusterFacts, time_ns: int, clock: Clock) -> dict[str, Any]:
     return {
         "leader": leading.leader,
         "term": None if facts.estimated else leading.term,
-        "frame": leading.first.frame,
+        "frame": leading.first.frame or None,
         "to": clock.iso(leading.last.time_ns),
         "from": clock.iso(leading.first.time_ns),
     }
