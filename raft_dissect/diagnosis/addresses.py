@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.state.addressing import closed_ports, conflicts
 from raft_dissect.cluster.state.moves import moves
 from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.words import capital, listed, seconds_between, server, servers
+from raft_dissect.diagnosis.words import SAFE_RESTART, capital, listed, seconds_between, server, servers
 from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
@@ -55,8 +55,8 @@ def closed_listeners(facts: ClusterFacts, evidence: Evidence) -> Iterator[Findin
                 text=f"{capital(name)} has refused new connections for "
                 f"{duration(seconds_between(closed.first, evidence.end))}, although its established connections work. "
                 "A new leader could not reach it.",
-                advice=f"Run `ss -tlnp` on the host of {name}. If it is not listening, restart it; otherwise look for "
-                "a firewall rule that resets connections.",
+                advice=f"Run `ss -tlnp` on the host of {name}. If it is listening, look for a firewall rule that "
+                f"resets connections; otherwise it needs a restart. {SAFE_RESTART}",
                 servers=(closed.server,),
                 evidence=(closed.first, closed.last),
             )

@@ -6,7 +6,14 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.thresholds import LARGE_SEGMENT
 from raft_dissect.diagnosis.findings import Effect, Finding
-from raft_dissect.diagnosis.words import NETWORK_BETWEEN, quorum_impact, seconds_between, server, servers
+from raft_dissect.diagnosis.words import (
+    FULL_SIZED_PING,
+    NETWORK_BETWEEN,
+    quorum_impact,
+    seconds_between,
+    server,
+    servers,
+)
 from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
@@ -189,8 +196,8 @@ def _mtu(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, str,
         "large_packets_lost",
         f"Large packets {link} {span.verb('were', 'have been')} lost {span.text}: {segments} were never "
         "acknowledged, while smaller ones arrived.",
-        "Check the MTU of the path (VPN, VXLAN, bridge, jumbo frames). `ping -M do -s 1472 HOST` on "
-        f"{server(faults[0].sender)} shows whether full-sized packets pass.",
+        "Check the MTU of the path (VPN, VXLAN, bridge, jumbo frames). To see whether full-sized packets from "
+        f"{server(faults[0].sender)} pass, run {FULL_SIZED_PING}.",
     )
 
 
@@ -201,7 +208,8 @@ def _blocked(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, 
             "server_unresponsive",
             f"Segments {link} {unacknowledged}, although its host kept sending. All of them were large, "
             "so a firewall and an MTU problem look the same.",
-            f"Check the firewall at {server(fault.receiver)}, and the MTU of the path with `ping -M do -s 1472 HOST`.",
+            f"Check the firewall at {server(fault.receiver)}, and the MTU of the path. To test the MTU, run "
+            f"{FULL_SIZED_PING}.",
         )
     return (
         "lost_one_way",

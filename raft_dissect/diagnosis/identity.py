@@ -10,7 +10,7 @@ from raft_dissect.cluster.state.addressing import address_changes
 from raft_dissect.cluster.state.moves import is_tried, moves, reachable_addresses
 from raft_dissect.cluster.thresholds import RECONNECT_NS
 from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.words import capital, server
+from raft_dissect.diagnosis.words import SAFE_REJOIN, capital, server
 from raft_dissect.util.addresses import is_loopback
 
 if TYPE_CHECKING:
@@ -30,7 +30,8 @@ def two_hosts(facts: ClusterFacts) -> Iterator[Finding]:
             "problem",
             "two_hosts",
             f"Two hosts run as {server(duplicate.server)}: {first} and {second}.",
-            f"Stop the copy, probably the one on {second}. To add a server, join it with an empty data directory.",
+            f"Stop the copy, probably the one on {second}, and keep its data. It may hold writes that the original "
+            "lacks (`raft-dissect explain membership`).",
             (duplicate.server,),
             (duplicate.place,),
         )
@@ -86,7 +87,7 @@ def _how_to_find(facts: ClusterFacts, moved: ServerFact, caller: ServerName, add
 
 
 def _restore_address(name: ServerName) -> str:
-    return f"Restore the old address of {server(name)}, or reconfigure the cluster with the new one."
+    return f"Restore the old address of {server(name)}. If you cannot, {SAFE_REJOIN}."
 
 
 def own_addresses(facts: ClusterFacts) -> Iterator[Finding]:
@@ -102,7 +103,8 @@ def own_addresses(facts: ClusterFacts) -> Iterator[Finding]:
             "own_address",
             f"{capital(server(member.id))} has the address {member.address} in the configuration. The servers run on "
             f"{len(hosts)} hosts, and each resolves that address to itself.",
-            f"Remove {server(member.id)}, and join it again with an address that the others can reach.",
+            f"Check the address that {server(member.id)} was started with. To give it one that the others can reach, "
+            f"{SAFE_REJOIN}.",
             (member.id,),
             (facts.configuration.place,),
         )

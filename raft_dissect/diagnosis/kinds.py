@@ -75,7 +75,7 @@ _BLOCKED_LINK_EFFECTS = ("election_storm", "server_unresponsive", *_ABSENCE_EFFE
 _CLIENT_EFFECTS = ("long_wait", "locked_database")
 KINDS: dict[str, Kind] = {
     "blocking_statement": Kind(
-        "a long SQL statement kept the leader from sending heartbeats",
+        "a long SQL statement kept the leader from sending heartbeats (cowsql, and dqlite before v1.18.3)",
         None,
         (
             "no_leader",

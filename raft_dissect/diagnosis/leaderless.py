@@ -12,6 +12,7 @@ from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
 from raft_dissect.diagnosis.peers import describe
 from raft_dissect.diagnosis.words import (
     NETWORK_BETWEEN,
+    SAFE_RESTART,
     bring_back,
     capital,
     pre_vote_hint,
@@ -75,7 +76,8 @@ _LEADER_ABSENCES: dict[AbsenceKind, tuple[str, str]] = {
     ),
     "hung": (
         "the process of {leader} hung{time}, while its host kept sending TCP ACKs",
-        "Check what blocked {leader}: its disk, its memory, a long SQL statement, or a paused container.",
+        "Check what blocked {leader}: its disk, its memory, a paused container, or a long SQL statement (in cowsql, "
+        "and in dqlite before v1.18.3).",
     ),
     "unresponsive": (
         "{leader} was unresponsive{time}",
@@ -83,8 +85,9 @@ _LEADER_ABSENCES: dict[AbsenceKind, tuple[str, str]] = {
     ),
 }
 _ENCRYPTED_STALL = (
-    "Check what blocked {leader}: a long SQL statement, its disk, its memory, or a paused container. To look for long "
-    "statements, run `sudo raft-dissect live --process auto --clients` on the leader."
+    "Check what blocked {leader}: its disk, its memory, a paused container, or a long SQL statement (in cowsql, and in "
+    "dqlite before v1.18.3). To look for long statements, run `sudo raft-dissect live --process auto --clients` on the "
+    "leader."
 )
 
 
@@ -214,7 +217,7 @@ def _no_quorum(facts: ClusterFacts, interval: Leaderless, _: Leadership | None) 
 
 def _bring_back(members: Quorum, is_ongoing: bool) -> str:
     if not is_ongoing:
-        return "Restart servers one at a time, and wait until each follows the leader again."
+        return f"Check why several servers were missing at once. {SAFE_RESTART}"
     return f"{capital(bring_back(members))} to restore quorum.{_EVEN.get(len(members.voters), '')}"
 
 
@@ -230,7 +233,7 @@ def _leader_demoted(facts: ClusterFacts, interval: Leaderless, leader: Leadershi
             what = "demoted to non-voter" if stays else "removed"
             return Cause(
                 f"the leader ({server(leader.leader)}) was {what} at index {configuration.conf_index} and stepped down",
-                "Before you demote or remove a leader, transfer its leadership or restart it cleanly.",
+                "Before you demote or remove a leader, transfer its leadership to another voter.",
                 (leader.leader,),
             )
     return None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
-from raft_dissect.diagnosis.words import REASONS, capital, seconds_between, server, servers
+from raft_dissect.diagnosis.words import REASONS, SAFE_RESTART, capital, seconds_between, server, servers
 from raft_dissect.util.units import duration
 from raft_dissect.wire import table
 
@@ -114,8 +114,8 @@ def flapping_voters(facts: ClusterFacts) -> Iterator[Finding]:
                 "unsteady_voter",
                 f"{capital(server(id_))} was demoted from voter {len(places)} times in "
                 f"{duration(seconds_between(places[0], places[-1]))}, and promoted again in between.",
-                f"Check {server(id_)} for restarts and network faults. Applications on dqlite demote voters that are "
-                "offline.",
+                f"Check {server(id_)} for restarts and network faults. LXD, Incus and go-dqlite demote voters that "
+                "are offline.",
                 (id_,),
                 tuple(places[:10]),
             )
@@ -129,7 +129,7 @@ def incompatible_releases(facts: ClusterFacts) -> Iterator[Finding]:
             "incompatible",
             f"{capital(server(pair.reader))} {'cannot' if pair.certain else 'may not be able to'} decode "
             f"{' and '.join(pair.messages)} from {server(pair.writer)}: their releases use different wire formats.",
-            "Upgrade both servers to the same release.",
+            f"Compare the releases of both servers. The older one needs an upgrade. {SAFE_RESTART}",
             (pair.reader, pair.writer),
             (pair.place,),
         )

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.network.reach import MAX_TIMES
 from raft_dissect.cluster.thresholds import STARTING_NS
 from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.words import capital, quorum_impact, seconds_between, server, servers
+from raft_dissect.diagnosis.words import SAFE_REJOIN, capital, quorum_impact, seconds_between, server, servers
 from raft_dissect.util.units import SECOND_NS, duration
 
 if TYPE_CHECKING:
@@ -152,7 +152,10 @@ def _gone(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
         evidence += f", and {router} reports it unreachable (ICMP)"
     if absence.ended is not None:
         return evidence, "Check its host, its link and the routes to it. A paused VM has the same symptoms."
-    return evidence, "Check its host, its link and the routes to it. Remove the member only if it is permanently lost."
+    return evidence, (
+        "Check its host, its link and the routes to it. Remove the member only if it is permanently lost, and the "
+        "others have a quorum (`raft-dissect explain membership`)."
+    )
 
 
 def _hung(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
@@ -163,8 +166,7 @@ def _hung(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
             "its host still sends TCP ACKs, but its process stopped responding just after it rejected entries "
             f"that did not match its log (last index {rejection.last_log_index})",
             f"Check the log of {name}: Raft shuts down when its log contradicts the leader's. If its data is from "
-            "another cluster or predates a recovery, remove the member and join it again "
-            "(`raft-dissect explain membership`).",
+            f"another cluster or predates a recovery, {SAFE_REJOIN}.",
         )
     evidence = (
         "its process did not respond, although its host kept sending TCP ACKs"

@@ -29,7 +29,7 @@ _CAUSES = {
     "firewall": "is behind a firewall: open its port",
     "large_packets_lost": "receives no large packets: check the MTU of the path to it",
     "handshakes_aborted": "fails every TLS handshake: compare its certificate and its clock with the others'",
-    "server_moved": "has moved: give the cluster its new address",
+    "server_moved": "has moved: restore its old address",
     "retransmissions": "has packet loss: check its links",
 }
 """Kinds of findings that are more specific than a server's absence."""
@@ -83,7 +83,7 @@ def next_step(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) 
             cause = None if finding.kind in ("server_moved", "handshakes_aborted") else _CAUSES.get(finding.kind)
             steps.append(f"{server(finding.servers[0])} {cause}" if cause else _with_reason(finding))
             covered.update(finding.servers[:1])
-    return "; ".join(steps) or None
+    return "; ".join(dict.fromkeys(steps)) or None
 
 
 def _action(finding: Finding) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.words import seconds_between, server
+from raft_dissect.diagnosis.words import SAFE_RESTART, seconds_between, server
 from raft_dissect.util.units import SECOND_NS, duration
 
 if TYPE_CHECKING:
@@ -66,7 +66,8 @@ def _finding(host: str, name: ServerName, leaked: Sequence[Place], idle: Sequenc
         severity="warning",
         kind="connection_pileup",
         text=f"{text} The server accepts no connections once it runs out of file descriptors.",
-        advice=f"Find the program that holds them with `ss -tnp` on {host}, and restart it.",
+        advice=f"Find the program that holds them with `ss -tnp` on {host}. A restart releases them, but the program "
+        f"may be a member. {SAFE_RESTART}",
         servers=(name,),
         evidence=tuple(sorted(idle)[:10]),
     )

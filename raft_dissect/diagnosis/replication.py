@@ -6,7 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
-from raft_dissect.diagnosis.words import capital, seconds_between, server
+from raft_dissect.diagnosis.words import SAFE_REJOIN, capital, seconds_between, server
 from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
@@ -82,8 +82,7 @@ def lost_entries(facts: ClusterFacts) -> Iterator[Finding]:
                 f"{capital(server(catch_up.follower))} came back without {counted(catch_up.lost, 'entry')} that it had "
                 f"acknowledged, {again}. If it votes before it has caught up, committed entries can be lost.",
                 f"Check whether {server(catch_up.follower)} was restored from an old backup, or whether its disk "
-                "loses writes. "
-                "Instead of restoring a member, remove it and join it again.",
+                f"loses writes. Instead of restoring one member from a backup, {SAFE_REJOIN}.",
                 (catch_up.follower, catch_up.leader),
                 (catch_up.place,),
                 ended=catch_up.finished,

@@ -132,8 +132,8 @@ def ignored_candidates(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
             text=f"{capital(server(name))} seems unaware that it is no longer a voter: it requested votes "
             f"{len(rounds)} times in {duration(seconds_between(rounds[0], rounds[-1]))}, and the leader "
             f"({server(leader.leader)}) responded but sent it no heartbeats.",
-            advice=f"Check the member list. If {server(name)} was removed, stop it and clear its data before it joins "
-            "again. If it is a spare, no action is needed.",
+            advice=f"Check the member list. If {server(name)} is a spare, no action is needed. If it was removed, "
+            "stop it and keep its data (`raft-dissect explain membership`).",
             servers=(name,),
             evidence=tuple(rounds[:10]),
         )

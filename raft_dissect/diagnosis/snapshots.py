@@ -7,7 +7,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.findings import Finding, last_unless_recurring
-from raft_dissect.diagnosis.words import capital, seconds_between, server
+from raft_dissect.diagnosis.words import SAFE_RESTART, capital, seconds_between, server
 from raft_dissect.util.percentiles import median
 from raft_dissect.util.units import counted, duration, size
 from raft_dissect.wire import table
@@ -178,7 +178,8 @@ def snapshots_too_large(facts: ClusterFacts) -> Iterator[Finding]:
             "snapshot_too_large",
             f"A snapshot of {size(cut[-1].bytes or 0)} to {server(follower)} was interrupted, and may be too large to "
             f"install. Builds of dqlite after v1.17.3 and v1.18.6 accept at most {size(table.MAX_RAFT_PAYLOAD)}.",
-            f"If {server(follower)} runs such a build, shrink the database or use a build with dqlite v1.18.6.",
+            f"Check whether {server(follower)} runs such a build. If it does, shrink the database, or give it a build "
+            f"with dqlite v1.18.6. {SAFE_RESTART}",
             (follower, leader),
             tuple(snapshot.started for snapshot in cut[:10]),
         )

@@ -50,7 +50,8 @@ def pending_upgrades(facts: ClusterFacts, evidence: Evidence) -> Iterator[Findin
         text=f"{capital(old)} {'has' if len(behind) == 1 else 'have'} "
         f"{'an older database schema' if is_schema else 'fewer API extensions'} than {new}. {impact} serve no "
         "requests until all members have the same version.",
-        advice=f"Upgrade and restart {old}. Remove a member that is gone for good from the cluster.",
+        advice=f"Follow `raft-dissect explain upgrades` to upgrade {old}. Make a backup first, and restart one member "
+        "at a time, so that the others keep a quorum.",
         servers=(*old_names, *new_names) or tuple(server.name for server in facts.servers[:1]),
         evidence=(place,),
         ended=place if evidence.end.time_ns - place.time_ns > 4 * QUIET_NS else None,

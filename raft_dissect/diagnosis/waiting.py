@@ -10,6 +10,7 @@ from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
 from raft_dissect.diagnosis.words import listed, seconds_between, server
 from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.util.units import SECOND_NS, counted, duration
+from raft_dissect.wire.releases import DQLITE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -23,15 +24,27 @@ if TYPE_CHECKING:
 _QUEUED_NS = 100_000_000
 """A request may wait this long in a socket or a proxy before the leader starts to execute it."""
 _TCP_GIVES_UP_NS = 1000 * SECOND_NS
-"""Linux retransmits for about 925 s by default, and then closes the connection without sending a packet."""
+"""Linux retransmits for about 925 s by default, and then closes the connection without sending a packet.
+
+This is an upper bound: LXD since 5.0 and Incus give up after 30 s. Their next statement to the leader shows that.
+"""
 _HUNG_STALE_NS = 30 * SECOND_NS
 """A hung server may still respond, so its clients are given more time before they count as stale."""
 _MAX_LISTED = 3
 _ALWAYS_QUICK = frozenset(("BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"))
+_SPEED_UP = (
+    "Add an index for this statement or split it, or report it to the application's developers. cowsql, and dqlite "
+    "before v1.18.3, send no heartbeats while they execute a statement."
+)
+_CHECK_RELEASE = (
+    "Check the leader's dqlite version, which the capture does not show. Before v1.18.3, a statement stops the "
+    "heartbeats, so add an index for this one or split it. Later releases execute statements on worker threads, so "
+    "check the leader's disk and memory instead."
+)
 
 
 def blocking_statements(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Report statements that blocked the leader's heartbeats. dqlite runs SQL and sends heartbeats on one thread."""
+    """Report statements that blocked the leader's heartbeats, in releases that do both on one thread."""
     gaps: list[Leaderless | LeaderUnknown] = [*facts.leaderless, *facts.leader_unknown]
     for name, clients in evidence.clients:
         stalls = [gap for gap in gaps if (led := facts.leader_at(gap.first)) is not None and led.leader == name]
@@ -67,6 +80,9 @@ def _blocking(
     ]
     first_ns = next((wait.request.place.time_ns for wait in front if wait.request.place > gap.first), silent_ns)
     is_running = _is_running(evidence, name, silent_ns + PAUSE_NS + TOGETHER_NS // 4, resumed, front)
+    shares_thread = _shares_thread(facts, name)
+    if shares_thread is False or (shares_thread is None and not is_running):
+        return None  # a statement on a worker thread is also slow when the whole process is paused
     if not is_running:  # an unanswered request may never have arrived, or the process may be paused
         front = [wait for wait in front if wait.answered is not None]
     suspects = (wait for wait in front if wait.request.place.time_ns <= first_ns + _QUEUED_NS)
@@ -78,7 +94,21 @@ def _blocking(
     ended = wait.answered or resumed or (gap.last if is_out_of_sight else None)
     if ended is not None and ended <= wait.request.place:
         return None
-    return _blocked(name, wait, ended, evidence.end, is_certain=is_running)
+    return _blocked(name, wait, ended, evidence.end, is_running=is_running, is_release_known=bool(shares_thread))
+
+
+def _shares_thread(facts: ClusterFacts, name: ServerName) -> bool | None:
+    """Whether a server executes statements on the thread that sends heartbeats; None if its release is ambiguous.
+
+    dqlite has used worker threads since v1.18.3, whose wire format is that of v1.16.3. cowsql has none.
+    Heartbeats look alike in many releases, so a leader is assumed to run the same release as all of its followers.
+    """
+    releases = {known.name: known.releases for known in facts.servers if known.releases}
+    own = releases.pop(name, DQLITE)
+    if own.startswith(f"{DQLITE} after "):
+        return False
+    are_followers_older = bool(releases) and not any(DQLITE in each for each in releases.values())
+    return True if DQLITE not in own or are_followers_older else None
 
 
 def _is_running(
@@ -115,8 +145,10 @@ def _may_scan(sql: Sql) -> bool:
     return "FROM" in words or not is_trivial
 
 
-def _blocked(name: ServerName, wait: Wait, ended: Place | None, end: Place, *, is_certain: bool) -> Finding:
-    request, likely = wait.request, "" if is_certain else "probably "
+def _blocked(
+    name: ServerName, wait: Wait, ended: Place | None, end: Place, *, is_running: bool, is_release_known: bool
+) -> Finding:
+    request, likely = wait.request, "" if is_running and is_release_known else "probably "
     took = duration(seconds_between(request.place, ended or end))
     blocked = f"{likely}blocked" if ended else f"has {likely}been blocking"
     return Finding(
@@ -124,8 +156,7 @@ def _blocked(name: ServerName, wait: Wait, ended: Place | None, end: Place, *, i
         kind="blocking_statement",
         text=f"A statement from client {request.stream.source} {blocked} the leader ({server(name)}) for {took}, so "
         f"that it sent no heartbeats: {quoted(request.body)}.",
-        advice="Add an index for this statement or split it, or report it to the application's developers. dqlite "
-        "sends no heartbeats while it executes a statement.",
+        advice=_SPEED_UP if is_release_known else _CHECK_RELEASE,
         servers=(name,),
         evidence=tuple(place for place in (request.place, wait.answered) if place is not None),
         ended=ended,
@@ -229,8 +260,8 @@ def _stale(name: ServerName, stale: Sequence[_Waiting], leader: Leadership, end:
         text=f"{'Client' if is_single else 'Clients'} {clients} still {verb} for the former leader ({server(name)}), "
         f"after at least {duration(seconds_between(stale[0].asked, end))} without a response. The leader is now "
         f"{server(leader.leader)}{'' if is_written else ', and nothing is being written'}.",
-        advice=f"Restart the applications on {hosts}, which still wait for {server(name)}. Without a timeout of "
-        "their own, they can wait for 15 minutes or longer.",
+        advice=f"On {hosts}, close the connections to {server(name)} (`raft-dissect explain clients`). Do "
+        "not restart a client that is also a voter: with a server missing, that can lose quorum.",
         servers=(name,),
         evidence=tuple(waiting.asked for waiting in stale[:MAX_SEPARATE_FINDINGS]),
     )

@@ -29,6 +29,16 @@ REASONS: dict[RefusalReason, str] = {
 NETWORK_BETWEEN = "Check the network between them: switches, routes, VPN and firewalls."
 """Advice for servers that cannot reach each other."""
 
+# `health` prints only the first sentence of a finding's advice. That sentence must be safe to follow by itself, so a
+# step that can lose data or quorum comes later, together with its precondition.
+SAFE_RESTART = "Restart a member only while the cluster can tolerate its failure (`raft-dissect explain maintenance`)."
+"""Follows advice that may lead to a restart. In LXD, Incus and MicroK8s, the process of a client is often a voter."""
+SAFE_REJOIN = (
+    "remove the member and join it again, but only while the others have a quorum without it "
+    "(`raft-dissect explain membership`)"
+)
+FULL_SIZED_PING = "`ping -M do -s SIZE HOST`, where SIZE is the interface's MTU minus 28 (48 for IPv6)"
+
 
 def server(name: ServerName) -> str:
     """Name one server: "server 3"."""

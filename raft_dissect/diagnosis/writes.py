@@ -26,12 +26,16 @@ _NOTABLE_HOLD_NS = 100_000_000
 _MAX_CANDIDATES = 3
 _OF_WRITES = ("writes_failing", "locked_database", "blocking_statement", "stale_clients")
 _DISK = "Check the disk of {0} with `df -h` and `dmesg`, and the size of the database."
+_CORRUPT = (
+    "Check the log of {0}. Before any repair, back up the data directory of every member. Never restore a backup on "
+    "one member alone, because the logs then diverge (`raft-dissect explain membership`)."
+)
 _ADVICE = {
-    7: "Check the free memory of {0}, and the size of the database, which dqlite keeps in memory.",
+    7: "Check the free memory of {0}, and the size of the database, which dqlite keeps in memory by default.",
     8: "Check whether the file system of {0} is mounted read-only, and whether the client has set `PRAGMA query_only`.",
-    11: "Check the log of {0}, and restore the database from a backup.",
+    11: _CORRUPT,
     13: "Check the free space on {0} with `df -h`, and the database's `PRAGMA max_page_count`.",
-    26: "Check the log of {0}, and restore the database from a backup.",
+    26: _CORRUPT,
 }
 """Advice, keyed by SQLite's primary result code."""
 
@@ -115,7 +119,10 @@ def _seen_holder(holder: Request, refusal: Refusal | None, *, is_ongoing: bool) 
 
 
 def _end_holder(client: str) -> str:
-    return f"Find the process of client {client} with `ss -tnp` on its host, and end its transaction or restart it."
+    return (
+        f"Find the process of client {client} with `ss -tnp` on its host, and end its transaction. Closing its "
+        "connection rolls the transaction back, and needs no restart (`raft-dissect explain locks`)."
+    )
 
 
 def _unseen_holder(evidence: Evidence, name: ServerName, run: FailureRun) -> tuple[str, str]:
@@ -124,7 +131,10 @@ def _unseen_holder(evidence: Evidence, name: ServerName, run: FailureRun) -> tup
     if len(idle) == 1:
         who = f"The likely holder is client {idle[0]}, which has been connected and idle since before the capture."
         return who, _end_holder(idle[0])
-    advice = f"List the clients of {server(name)} with `ss -tnp`, and restart the one with an open transaction."
+    advice = (
+        f"List the clients of {server(name)} with `ss -tnp`, and find the one with an open transaction. Closing its "
+        "connection rolls the transaction back, and needs no restart (`raft-dissect explain locks`)."
+    )
     if not idle:
         return "The capture does not show the holder.", advice
     more = [counted(len(idle) - _MAX_CANDIDATES, "other")] if len(idle) > _MAX_CANDIDATES else []
@@ -238,7 +248,10 @@ def _failing(facts: ClusterFacts, evidence: Evidence, episode: Sequence[tuple[Fa
     advice = _ADVICE.get(latest.code & 0xFF, _DISK).format(servers(names))
     leader = facts.acting_leader(latest.place.time_ns)
     if is_misdirected and leader is not None:
-        advice = f"Restart client {latest.request.stream.source}, or point it at the leader ({server(leader.leader)})."
+        advice = (
+            f"Point client {latest.request.stream.source} at the leader ({server(leader.leader)}). Closing its "
+            "connection makes it reconnect, and needs no restart (`raft-dissect explain clients`)."
+        )
     return Finding(
         severity="warning" if succeeded or is_misdirected else "problem",
         kind="writes_failing",

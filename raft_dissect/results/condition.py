@@ -126,7 +126,8 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         return known._replace(since=since, next_step=step or "wait for the next election")
     if found.leader is None:
         reason, advice = _why_no_leader_is_seen(facts, findings)
-        return known._replace(reason=reason, next_step=step or advice)
+        # A step can begin with its own reason, which is then stated only once.
+        return known._replace(reason=reason, next_step=(step or advice).replace(f"{reason}: ", "", 1))
     if found.state == "unknown" and (step is None or found.members.lacking):
         reason = _why_followers_are_unknown(found.leader.leader, found.members)
         return known._replace(reason=reason, next_step=step or capture_at(facts, found))

@@ -49,13 +49,12 @@ LINES = {
     "firewall-reject": "degraded: server 10.77.0.1 is leader (term 2); 2/3 servers up; one more failure loses quorum; "
     "server 2 is behind a firewall: open its port",
     "member-moved.leader": "degraded: server 1 is leader (term 2); 2/3 servers up; 1 not visible in the "
-    "capture; server 2 seems to have moved: restore the old address of server 2, or reconfigure the cluster with the "
-    "new one",
+    "capture; server 2 seems to have moved: restore the old address of server 2",
     "crash-loop": "degraded: server 1 is leader (term 2, since 07:46:48); 3/3 servers up; can tolerate 1 failure; "
     "server 2 is in a restart loop: check its log",
     "same-id": "degraded: server 2 is leader (term 2); 3/3 servers up; can tolerate 1 failure; two hosts run as "
     "server 1: stop the copy, "
-    "probably the one on 10.77.0.4",
+    "probably the one on 10.77.0.4, and keep its data",
     "tls-unplugged": "degraded: server 10.77.0.1 is probably leader; 2/3 servers up; one more failure loses quorum; "
     "server 10.77.0.2 is unreachable: check its host and its link (estimated from encrypted traffic)",
     "snapshot-loop": "degraded: server 1 is leader (term 2); 3/3 voters up, 1 lagging; one more failure loses quorum; "
@@ -72,7 +71,7 @@ LINES = {
     "leader (server 3); if you already did, capture for 2 minutes",
     "member-moved.moved": "unknown: a voter reports a leader, whose heartbeats are not in the capture; "
     "server 2 seems to "
-    "have moved: restore the old address of server 2, or reconfigure the cluster with the new one",
+    "have moved: restore the old address of server 2",
 }
 
 

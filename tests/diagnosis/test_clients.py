@@ -57,8 +57,20 @@ def every_second(first: int, last: int = END) -> range:
             (),
             "locked",
         ),
-        ("clients-on-dead-leader.wire.pcap", "stale_clients", ("10.66.0.11", "nothing is"), (140, 141), "restart the"),
-        ("clients-on-dead-leader.inside.pcapng", "stale_clients", ("10.66.0.11", "nothing is"), (), "restart the"),
+        (
+            "clients-on-dead-leader.wire.pcap",
+            "stale_clients",
+            ("10.66.0.11", "nothing is"),
+            (140, 141),
+            "close the connections",
+        ),
+        (
+            "clients-on-dead-leader.inside.pcapng",
+            "stale_clients",
+            ("10.66.0.11", "nothing is"),
+            (),
+            "close the connections",
+        ),
     ],
 )
 def test_a_lasting_fault_is_the_first_finding_in_every_command(
@@ -267,8 +279,9 @@ def test_events_report_a_lock_that_begins_in_a_steady_cluster() -> None:
 # A leader that stalls after its heartbeat at 5 s
 
 
-def stall(until: int = END) -> list[Timed]:
-    return heartbeats(5000) + heartbeats(until, since_ms=10_000, term=2, leader=FOLLOWERS[0], followers=FOLLOWERS[1:])
+def stall(until: int = END, layout: str = "w-0.22.1") -> list[Timed]:
+    after = heartbeats(until, since_ms=10_000, term=2, leader=FOLLOWERS[0], followers=FOLLOWERS[1:], layout=layout)
+    return heartbeats(5000, layout=layout) + after
 
 
 def test_a_statement_that_blocks_the_leader_is_named() -> None:
@@ -292,6 +305,20 @@ def test_a_statement_that_met_a_paused_leader_is_not_blamed(clients: list[Client
     findings, _ = diagnosed(stall(), *clients)
     assert "no_leader" in kinds(findings)
     assert "blocking_statement" not in kinds(findings)
+
+
+@pytest.mark.parametrize(("layout", "is_blamed"), [("c-0.11.3", True), ("c-0.18.0", False), ("c-main", False)])
+def test_a_slow_statement_alone_is_blamed_only_in_releases_without_worker_threads(layout: str, is_blamed: bool) -> None:
+    """c-0.18.0 includes dqlite v1.18.3. If its process is paused, a statement takes as long as the pause."""
+    findings, _ = diagnosed(stall(layout=layout), Client(A).execute(5200, SCAN, took_ms=7800))
+    assert ("blocking_statement" in kinds(findings)) == is_blamed
+
+
+def test_if_the_process_kept_running_the_advice_depends_on_the_release() -> None:
+    answered = Client(B).execute(8000, "BEGIN")
+    findings, _ = diagnosed(stall(layout="c-0.18.0"), Client(A).execute(5200, SCAN, took_ms=7800), answered)
+    assert "probably blocked" in findings[0].text
+    assert findings[0].advice.startswith("Check the leader's dqlite version")
 
 
 def dead_leader() -> list[Timed]:

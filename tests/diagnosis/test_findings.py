@@ -73,7 +73,7 @@ MOVED = ConfigurationFact(
 @pytest.mark.parametrize(
     ("configurations", "advice"),
     [
-        ((), "Restore the old address of server 2, or reconfigure"),
+        ((), "Restore the old address of server 2. If you cannot"),
         ((MOVED,), "Stop server 3. It was removed from the cluster"),
     ],
 )

@@ -92,6 +92,7 @@ def heartbeats(
     term: int = 1,
     leader: Address = LEADER,
     followers: Sequence[Address] = FOLLOWERS,
+    layout: str = table.LAYOUTS[-1].label,
 ) -> list[Timed]:
     """A leader's requests and their responses. The requests at the times in `entries` have a new entry."""
     frames: list[Timed] = []
@@ -100,7 +101,8 @@ def heartbeats(
         for ms in range(since_ms, until_ms + 1, HEARTBEAT_MS):
             new = [(term, table.COMMAND, bytes(64))] * (ms in entries)
             fields = {"term": term, "prev_log_index": index, "prev_log_term": 1, "leader_commit": index}
-            out.send(ms, wire.encode_message(table.APPEND_ENTRIES, fields, entries=new))
+            out.send(ms, wire.encode_message(table.APPEND_ENTRIES, fields, entries=new, layout=layout))
             index += len(new)
-            back.send(ms + 1, wire.encode_message(table.APPEND_ENTRIES_RESULT, {"term": term, "last_log_index": index}))
+            stored = {"term": term, "last_log_index": index}
+            back.send(ms + 1, wire.encode_message(table.APPEND_ENTRIES_RESULT, stored, layout=layout))
     return frames
