@@ -22,7 +22,7 @@ import production
 import shapes
 from traffic import FOLLOWERS, LEADER, MSS, OFFLOAD, Cluster, small_messages, snapshot
 
-from raft_dissect.capture.packet_files import pcapng_file
+from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.capture.records import OF_PROCESS
 from raft_dissect.values import Packet
 

@@ -90,13 +90,6 @@ def section_layout(buffer: bytes, position: int) -> BlockLayout | None:
     return LAYOUTS[order] if order else None
 
 
-def written_block(kind: int, body: bytes) -> bytes:
-    """Encode a little-endian block."""
-    body += bytes(-len(body) % 4)
-    length = struct.pack("<I", len(body) + 12)
-    return struct.pack("<I", kind) + length + body + length
-
-
 def plausible_length(length: int) -> bool:
     return SMALLEST_BLOCK <= length <= LARGEST_RECORD and length % 4 == 0
 

@@ -12,11 +12,23 @@ from abc import ABC, abstractmethod
 from collections import deque
 from typing import TYPE_CHECKING, cast
 
-from raft_dissect.capture.drops import encode_drop, interval
-from raft_dissect.capture.interfaces.kernel_filter import LONGEST_PACKET
+from raft_dissect.capture.drops import interval
+from raft_dissect.capture.encoding import (
+    COMMENT,
+    END_OF_OPTIONS,
+    NAME,
+    NANOSECONDS,
+    drop_block,
+    interface_block,
+    option,
+    pcap_header,
+    pcapng_block,
+    process_event_block,
+    section_block,
+    statistics_block,
+)
 from raft_dissect.capture.interfaces.names import CapturedInterface
-from raft_dissect.capture.pcapng_blocks import EVENTS_INTERFACE, INTERFACE, SECTION, STATISTICS, written_block
-from raft_dissect.capture.process_records import encode_record
+from raft_dissect.capture.pcapng_blocks import EVENTS_INTERFACE
 from raft_dissect.capture.record_writing import (
     BLOCK_AROUND,
     MAX_OPTIONS,
@@ -32,18 +44,12 @@ if TYPE_CHECKING:
     from raft_dissect.values import CaptureProblem
     from raft_dissect.values.batches import PacketBlock
 
-_PCAP_HEADER = struct.Struct("<IHHiIII")
-_NANOSECONDS_MAGIC = 0xA1B23C4D
-_BYTE_ORDER_MAGIC = 0x1A2B3C4D
-_UNKNOWN_LENGTH = -1
-_END, _COMMENT = 0, 1
 _OS, _APPLICATION = 3, 4
-_NAME, _DESCRIPTION, _RESOLUTION = 2, 3, 9
+_DESCRIPTION = 3
 _RECEIVED, _DROPPED = 4, 7
 """isb_ifrecv and isb_osdrop. Packets are dropped by the kernel when its buffer is full, not by the interface."""
 _MAX_DROPS = 16
 _PROCESS_AND_THREAD = 8
-_NANOSECONDS = b"\x09"
 _PROCESS, _PROCESS_NAME, _PROCESS_BLOCK = 0x80000001, 2, 0x8001
 """Apple's process information block, its name option, and the packet option that refers to the block.
 
@@ -90,7 +96,7 @@ class Pcap(Format):
         return RECORD_AROUND
 
     def begin(self) -> bytes:
-        return _PCAP_HEADER.pack(_NANOSECONDS_MAGIC, 2, 4, 0, 0, LONGEST_PACKET, self._link_type)
+        return pcap_header(self._link_type)
 
     def records(self, block: PacketBlock, row: int, end: int) -> tuple[bytes, int]:
         return pcap_records(cast("RingColumns", block.columns), row, end, block.buffer), end
@@ -121,8 +127,8 @@ class Pcapng(Format):
         self._interfaces = self._processes = 0
         self._ids.clear()
         self._has_packets = False
-        options = _option(_OS, sys.platform.encode()) + _option(_APPLICATION, b"raft_dissect")
-        section = _block(SECTION, struct.pack("<IHHq", _BYTE_ORDER_MAGIC, 1, 0, _UNKNOWN_LENGTH), options)
+        options = option(_OS, sys.platform.encode()) + option(_APPLICATION, b"raft_dissect")
+        section = section_block(options)
         link_type = self._capture.process_link_type
         if link_type is None:
             return section
@@ -132,11 +138,11 @@ class Pcapng(Format):
     def process_record(self, item: ProcessEvent | TimePassed) -> bytes:
         if self._capture.process_link_type is None:
             return b""
-        return _statistics_block(0, item.time_ns, _option(_COMMENT, encode_record(item)))
+        return process_event_block(item)
 
     def drop_record(self, problem: CaptureProblem) -> bytes:
         self._drops.append(problem)
-        return _drop_block(problem) if self._has_packets else b""
+        return drop_block(problem) if self._has_packets else b""
 
     def records(self, block: PacketBlock, row: int, end: int) -> tuple[bytes, int]:
         """Encode Enhanced Packet Blocks, preceded by the interface's description on its first use."""
@@ -155,9 +161,7 @@ class Pcapng(Format):
                 self._processes += 1
         if not self._has_packets:
             self._has_packets = True
-            description += b"".join(
-                _drop_block(drop) for drop in self._drops if interval(drop)[1] >= columns.times[row]
-            )
+            description += b"".join(drop_block(drop) for drop in self._drops if interval(drop)[1] >= columns.times[row])
         packets, next_row = enhanced_packets(columns, row, end, block.buffer, ids)
         return description + packets, next_row
 
@@ -171,50 +175,34 @@ class Pcapng(Format):
         )
 
     def _description(self, interface: CapturedInterface, link_type: int) -> bytes:
-        options = _option(_NAME, _text(interface.title)) + _option(_RESOLUTION, _NANOSECONDS)
+        options = option(NAME, _text(interface.title)) + NANOSECONDS
         if interface.description:
-            options += _option(_DESCRIPTION, _text(interface.description))
-        return _block(INTERFACE, struct.pack("<HHI", link_type, 0, LONGEST_PACKET), options)
+            options += option(_DESCRIPTION, _text(interface.description))
+        return interface_block(link_type, options)
 
     def _statistics(self, number: int, time_ns: int, read: int, dropped: int | None) -> bytes:
         if dropped is None:
             total = sum(counts.dropped for counts in self._capture.statistics())
             comment = f"{total} packets were dropped in total; the count per interface is unknown"
-            options = _option(_COMMENT, comment.encode())
+            options = option(COMMENT, comment.encode())
         else:
-            options = _option(_RECEIVED, struct.pack("<Q", read + dropped)) + _option(
+            options = option(_RECEIVED, struct.pack("<Q", read + dropped)) + option(
                 _DROPPED, struct.pack("<Q", dropped)
             )
-        return _statistics_block(number, time_ns, options)
-
-
-def _drop_block(problem: CaptureProblem) -> bytes:
-    return _statistics_block(0, interval(problem)[0], _option(_COMMENT, encode_drop(problem)))
-
-
-def _statistics_block(interface: int, time_ns: int, options: bytes) -> bytes:
-    return _block(STATISTICS, struct.pack("<III", interface, time_ns >> 32, time_ns & 0xFFFFFFFF), options)
-
-
-def _block(kind: int, body: bytes, options: bytes) -> bytes:
-    return written_block(kind, body + options + _option(_END, b""))
+        return statistics_block(number, time_ns, options)
 
 
 def _process(interface: CapturedInterface) -> bytes:
     """Encode a process information block."""
-    return _block(_PROCESS, struct.pack("<I", interface.process), _option(_PROCESS_NAME, _text(interface.name)))
+    return pcapng_block(_PROCESS, struct.pack("<I", interface.process), option(_PROCESS_NAME, _text(interface.name)))
 
 
 def _process_options(process: int, number: int) -> bytes:
     """Encode the packet options that refer to a process, whose block is the `number`th process block."""
     thread = 0  # the thread is irrelevant
-    owner = _option(_PROCESS_AND_THREAD, struct.pack("<II", process, thread))
-    return owner + _option(_PROCESS_BLOCK, struct.pack("<I", number)) + _option(_END, b"")
+    owner = option(_PROCESS_AND_THREAD, struct.pack("<II", process, thread))
+    return owner + option(_PROCESS_BLOCK, struct.pack("<I", number)) + END_OF_OPTIONS
 
 
 def _text(name: str) -> bytes:
     return os.fsencode(name).decode(errors="backslashreplace").encode()
-
-
-def _option(code: int, value: bytes) -> bytes:
-    return struct.pack("<HH", code, len(value)) + value + bytes(-len(value) % 4)

@@ -47,7 +47,7 @@ def add(commands: Commands) -> None:
 
 def run(options: argparse.Namespace) -> int:
     from raft_dissect.anonymous import Anonymizer  # imported lazily: start-up time
-    from raft_dissect.capture.packet_files import pcap_file, pcapng_file
+    from raft_dissect.capture.encoding import pcap_file, pcapng_file
 
     _check(options)
     anonymizer, source = Anonymizer(), _Source(options.files)
@@ -79,7 +79,7 @@ def run(options: argparse.Namespace) -> int:
 def anonymized_pcapng(files: Sequence[str]) -> Iterator[bytes]:
     """Anonymize an undamaged capture, and return the resulting pcapng file in chunks."""
     from raft_dissect.anonymous import Anonymizer  # as above
-    from raft_dissect.capture.packet_files import pcapng_file
+    from raft_dissect.capture.encoding import pcapng_file
 
     anonymizer, source = Anonymizer(), _Source(files)
     for item in source.items():

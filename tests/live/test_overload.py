@@ -10,8 +10,8 @@ import pytest
 from raft_dissect import analyze
 from raft_dissect.capture import open_capture, shutdown
 from raft_dissect.capture.drops import dropped, interval
+from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.capture.interfaces import open_interfaces
-from raft_dissect.capture.packet_files import pcapng_file
 from raft_dissect.capture.processes import open_processes
 from raft_dissect.capture.writer import CaptureWriter
 from raft_dissect.dissection import Dissection

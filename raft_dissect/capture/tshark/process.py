@@ -12,8 +12,9 @@ from contextlib import suppress
 from pwd import getpwnam
 from typing import IO, TYPE_CHECKING, NamedTuple
 
+from raft_dissect.capture.encoding import interface_block, packet_block, pcapng_block, section_block
 from raft_dissect.capture.errors import UnavailableError
-from raft_dissect.capture.pcapng_blocks import ENHANCED_PACKET, INTERFACE, SECRETS, SECTION, TLS_KEY_LOG, written_block
+from raft_dissect.capture.pcapng_blocks import SECRETS, TLS_KEY_LOG
 from raft_dissect.util.installation import package_file
 
 if TYPE_CHECKING:
@@ -30,7 +31,6 @@ _PADDING = 0x80000BAD
 """A block type for local use, which readers skip."""
 _PAD = bytes(32 * 1024)
 """Padding that exceeds the amount of data that tshark buffers from a pipe before it starts to dissect."""
-_BYTE_ORDER_MAGIC = 0x1A2B3C4D
 _IPV4 = 228
 _MARKER = struct.pack(">BBHHHBBHIII", 0x45, 0, 24, 0, 0, 64, 253, 0, 0, 0, 0)
 _READ = 1024 * 1024
@@ -80,8 +80,7 @@ class TsharkProcess:
         self._stdin, self._stdout = stdin, stdout
         for pipe in (stdin, stdout):
             os.set_blocking(pipe.fileno(), False)
-        section = written_block(SECTION, struct.pack("<IHHq", _BYTE_ORDER_MAGIC, 1, 0, -1))
-        self._out = bytearray(section + _interface(_IPV4))
+        self._out = bytearray(section_block() + interface_block(_IPV4, snaplen=0))
         self._in = bytearray()
         self._interfaces = {_IPV4: 0}
         self._packets = 0
@@ -90,22 +89,22 @@ class TsharkProcess:
     def secrets(self, lines: Iterable[bytes]) -> None:
         """Queue lines of a TLS key log, for the packets that follow."""
         content = b"\n".join(lines) + b"\n"
-        self._out += written_block(SECRETS, struct.pack("<II", TLS_KEY_LOG, len(content)) + content)
+        self._out += pcapng_block(SECRETS, struct.pack("<II", TLS_KEY_LOG, len(content)) + content)
 
     def packet(self, data: bytes, length: int, link_type: int = _IPV4) -> int:
         """Queue a packet whose wire size is `length`, and return the number by which answers refer to it."""
         number = self._interfaces.get(link_type)
         if number is None:
             number = self._interfaces[link_type] = len(self._interfaces)
-            self._out += _interface(link_type)
+            self._out += interface_block(link_type, snaplen=0)
         self._packets += 1
-        self._out += written_block(ENHANCED_PACKET, struct.pack("<IIIII", number, 0, 0, len(data), length) + data)
+        self._out += packet_block(number, 0, data, length)
         return self._packets
 
     def ask(self) -> list[Answer]:
         """Send the queued packets, and wait for their answers."""
         marker = self.packet(_MARKER, len(_MARKER))
-        self._out += written_block(_PADDING, _PAD)
+        self._out += pcapng_block(_PADDING, _PAD)
         answers: list[Answer] = []
         while not self._take(answers, _MARKER_ANSWER, marker):
             self._exchange()
@@ -220,7 +219,3 @@ def _start(program: str, question: str, preferences: Sequence[str], errors: IO[b
         except OSError as error:
             errors.close()
             raise TsharkError(f"{program} cannot be started: {error.strerror or error}", _ADVICE) from error
-
-
-def _interface(link_type: int) -> bytes:
-    return written_block(INTERFACE, struct.pack("<HHI", link_type, 0, 0))
