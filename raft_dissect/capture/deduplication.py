@@ -11,6 +11,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.streams.segments import ACK, RST, SYN, Segment, decode_segment, reverse_key
+from raft_dissect.util.bounded import trim
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -103,6 +104,5 @@ class Deduplicator:
         known = self._connections.get(ends)
         if known is None or (begins and (known.is_over or known.file == file)):
             known = self._connections[ends] = _Connection(file)
-            if len(self._connections) > _MAX_CONNECTIONS:
-                del self._connections[next(iter(self._connections))]
+            trim(self._connections, _MAX_CONNECTIONS)
         return known

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.clients.locks import Conflicts
 from raft_dissect.clients.statements import Waits
+from raft_dissect.util.bounded import trim
 
 if TYPE_CHECKING:
     from raft_dissect.clients.statements import Statement, Transaction
@@ -185,8 +186,7 @@ class Groups:
             changing = self._changing.setdefault(transaction, [])
             if len(changing) < _MAX_CHANGES:
                 changing.append(_normal_form(statement))
-            if len(self._changing) > _MAX_OPEN:
-                del self._changing[next(iter(self._changing))]
+            trim(self._changing, _MAX_OPEN)
         return []
 
     def _share(self, statement: Statement, causes: list[str | None]) -> None:

@@ -12,6 +12,7 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from raft_dissect.clients.statements import Write
+from raft_dissect.util.bounded import trim
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -58,8 +59,7 @@ class _Leader:
             if entry.type == table.COMMAND:
                 self.entries[index] = _Entry(index, entry.size, message.first)
                 self.unclaimed.append(self.entries[index])
-        while len(self.entries) > _MAX_ENTRIES:
-            del self.entries[next(iter(self.entries))]
+        trim(self.entries, _MAX_ENTRIES)
         while len(self.unclaimed) > _MAX_ENTRIES:
             self.unclaimed.popleft()
 

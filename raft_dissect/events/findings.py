@@ -9,6 +9,7 @@ from raft_dissect.diagnosis import diagnose_cluster
 from raft_dissect.diagnosis.causes import flattened
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.events.kinds import ClusterEvent
+from raft_dissect.util.bounded import trim
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Place
 
@@ -100,8 +101,7 @@ class FindingEvents:
     def _end(self, key: _Key, finding: Finding, ended: Place, cluster: int) -> ClusterEvent:
         self._open.pop(key, None)
         self._closed[key] = max(ended.time_ns, self._closed.pop(key, 0))
-        if len(self._closed) > _MAX_REMEMBERED:
-            del self._closed[next(iter(self._closed))]
+        trim(self._closed, _MAX_REMEMBERED)
         return ClusterEvent("finding_ended", ended, finding._replace(caused_by=None, cluster=cluster), cluster)
 
     def _ended(

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.layers.messages import AppendEntries, AppendEntriesResult, InstallSnapshot
 from raft_dissect.layers.routes import is_return_path
+from raft_dissect.util.bounded import trim
 
 if TYPE_CHECKING:
     from raft_dissect.layers.base import RaftMessage
@@ -43,8 +44,7 @@ class Pairing:
             return
         message.pair = next(self._numbers)
         self._pending.setdefault(stream, deque(maxlen=_MAX_PENDING)).append(message)
-        if len(self._pending) > _MAX_STREAMS:
-            del self._pending[next(iter(self._pending))]
+        trim(self._pending, _MAX_STREAMS)
 
     def interrupt(self, stream: Stream) -> None:
         """Drop the requests that await results on a stream that ended or has a gap, because the results may be lost."""

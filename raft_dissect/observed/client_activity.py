@@ -11,6 +11,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.observed.activity import Activity
+from raft_dissect.util.bounded import put
 from raft_dissect.values.messages import Place
 from raft_dissect.wire.table import DQLITE_REQUESTS
 
@@ -352,9 +353,7 @@ class ClientActivity:
 
     def _sent_statement(self, connection: ObservedConnection, place: Place) -> None:
         self.encrypted.pop(connection, None)
-        self.encrypted[connection] = place
-        if len(self.encrypted) > _MAX_CONNECTIONS:
-            del self.encrypted[next(iter(self.encrypted))]
+        put(self.encrypted, connection, place, _MAX_CONNECTIONS)
 
     def is_failing(self, now_ns: int) -> bool:
         """Whether the latest write at any server failed, in which case a few more seconds may reveal a fault."""

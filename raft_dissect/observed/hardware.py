@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.util.bounded import trim
+
 if TYPE_CHECKING:
     from raft_dissect.values.messages import Place
 
@@ -37,6 +39,5 @@ class HardwareAddresses:
             return False
         self.claims.pop(host, None)
         self.claims[host] = [*known[1 - _MAX_CLAIMS :], claim]
-        if len(self.claims) > _MAX_HOSTS:
-            del self.claims[next(iter(self.claims))]
+        trim(self.claims, _MAX_HOSTS)
         return bool(known) and not is_same

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from raft_dissect.util.bounded import trim
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
@@ -79,8 +80,7 @@ class Folding:
     def remember(self, signature: Signature, bundle: str, time_ns: int) -> None:
         self._bundles.pop(signature, None)
         self._bundles[signature] = bundle, time_ns
-        if len(self._bundles) > _MAX_FOLDED:
-            del self._bundles[next(iter(self._bundles))]
+        trim(self._bundles, _MAX_FOLDED)
 
     def bundle_of(self, signature: Signature, time_ns: int) -> str | None:
         """Return the name of the bundle that already holds this finding; None if the finding is new."""

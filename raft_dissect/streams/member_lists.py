@@ -9,6 +9,7 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.util.bounded import put
 from raft_dissect.values.members import Member, MemberList
 from raft_dissect.wire.errors import MalformedError
 
@@ -68,9 +69,7 @@ class MemberLists:
             return None
         if size == len(content):
             return self._complete(direction, content)
-        if len(self._partial) == _MAX_PARTIAL:
-            del self._partial[next(iter(self._partial))]
-        self._partial[direction.stream.number] = _Partial(content, position + len(data))
+        put(self._partial, direction.stream.number, _Partial(content, position + len(data)), _MAX_PARTIAL)
         direction.in_member_list = True
         return None
 
@@ -82,9 +81,7 @@ class MemberLists:
         members = _decode(content[_HEADER:])
         if members is None:
             return None
-        if last is None and len(self._emitted) == _MAX_RESPONDERS:
-            del self._emitted[next(iter(self._emitted))]
-        self._emitted[responder] = _Emitted(content, place.time_ns)
+        put(self._emitted, responder, _Emitted(content, place.time_ns), _MAX_RESPONDERS)
         return MemberList(members, place, responder)
 
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.observed.hardware import Claim
 from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, below_network, network_layer
 from raft_dissect.streams.segments import host_text
+from raft_dissect.util.bounded import trim
 from raft_dissect.values import HostNotice, Place
 
 if TYPE_CHECKING:
@@ -164,10 +165,8 @@ class Notices:
         last_seen_ns = max(self._last_seen_ns(address) or 0, self._last_request_ns.get(target, 0))
         self._resolutions[key] = resolution = _Resolution(resolution.first, place, resolution.times + 1, last_seen_ns)
         self._last_request_ns[requester] = place.time_ns
-        if len(self._resolutions) > _MAX_ASKED:
-            del self._resolutions[next(iter(self._resolutions))]
-        if len(self._last_request_ns) > _MAX_ASKED:
-            del self._last_request_ns[next(iter(self._last_request_ns))]
+        trim(self._resolutions, _MAX_ASKED)
+        trim(self._last_request_ns, _MAX_ASKED)
         if resolution.times >= _UNANSWERED_REQUESTS:
             times = resolution.first, place, resolution.times
             self._events.append(

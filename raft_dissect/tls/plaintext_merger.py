@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.capture.processes.packets import AROUND_RECORD, PUSH, Packets
 from raft_dissect.streams.segments import ACK, FIN, RST, SYN, Segment, decode_segment, reverse_key
 from raft_dissect.tls.rewriting import Positions, rewritten_ip
+from raft_dissect.util.bounded import trim
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import ProcessEvent
 
@@ -312,7 +313,7 @@ class PlaintextMerger(Packets):
             if segment.flags & SYN:
                 self._opened[segment.key] = segment.sequence + 1 & _MASK
                 self._passed.pop(segment.key, None)
-                _bound(self._opened)
+                trim(self._opened, 2 * _MAX_CONNECTIONS)
                 if direction is not None and direction.is_new:
                     direction.open(self._opened[segment.key])
             elif direction is not None and direction.begin is None and segment.length:
@@ -374,7 +375,7 @@ class PlaintextMerger(Packets):
                 current.first = self._passed.pop(current_key) + _FAR_AWAY & _MASK
             elif is_new and current_key in self._opened:
                 current.open(self._opened[current_key])
-        _bound(self._directions)
+        trim(self._directions, 2 * _MAX_CONNECTIONS)
         return direction
 
     def _pass(self, captured: _Captured) -> Iterator[PacketBlock | ProcessEvent]:
@@ -387,7 +388,7 @@ class PlaintextMerger(Packets):
             if segment is not None and segment.length:
                 self._passed[segment.key] = segment.sequence
                 self._passed[reverse_key(segment.key)] = segment.acknowledgement
-                _bound(self._passed)
+                trim(self._passed, 2 * _MAX_CONNECTIONS)
         elif (
             direction.is_carried
             and packet.time_ns < direction.ended_ns
@@ -464,8 +465,3 @@ def _key(source: Address, destination: Address) -> bytes:
     hosts = source[0], destination[0]
     family = socket.AF_INET6 if ":" in source[0] else socket.AF_INET
     return b"".join(socket.inet_pton(family, host) for host in hosts) + struct.pack(">HH", source[1], destination[1])
-
-
-def _bound(known: dict[bytes, int] | dict[bytes, _Direction]) -> None:
-    while len(known) > 2 * _MAX_CONNECTIONS:
-        del known[next(iter(known))]

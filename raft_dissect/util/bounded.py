@@ -25,6 +25,12 @@ def put(known: dict[K, V], key: K, value: V, limit: int = MAX_ITEMS) -> None:
         del known[next(iter(known))]
 
 
+def trim(known: dict[K, V], limit: int) -> None:
+    """Evict the oldest keys until at most `limit` remain."""
+    while len(known) > limit:
+        del known[next(iter(known))]
+
+
 def get_or_create(known: dict[K, V], key: K, make: Callable[[], V], limit: int = MAX_ITEMS) -> V:
     """Return the value for `key`. If there is none, create it with `make` and store it with `put`."""
     found = known.get(key)

@@ -16,6 +16,7 @@ from raft_dissect import wire
 from raft_dissect.capture.processes.finding import Ends, socket_address
 from raft_dissect.capture.processes.packets import ACK, AROUND_RECORD, FIN, PUSH, RST, SYN, OnWire
 from raft_dissect.capture.processes.program import Kind
+from raft_dissect.util.bounded import put, trim
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -358,8 +359,7 @@ class Conversations:
             self._conversations[frozenset(ends)] = known
             if tcp.connect_ns:
                 self._open(known, tcp)
-            if len(self._conversations) > _MAX_CONVERSATIONS:
-                del self._conversations[next(iter(self._conversations))]
+            trim(self._conversations, _MAX_CONVERSATIONS)
         tcp.conversation = known
         if not self._packets.needs_wire_offsets:
             self._mute(tcp.number, except_close=True)
@@ -416,9 +416,7 @@ class Conversations:
         process.sockets.pop(socket.number, None)
         if isinstance(socket, _UnixSocket):
             self._backlog.take(socket)
-        self._forgotten[socket.number] = None
-        if len(self._forgotten) > _MAX_FORGOTTEN:
-            del self._forgotten[next(iter(self._forgotten))]
+        put(self._forgotten, socket.number, None, _MAX_FORGOTTEN)
 
 
 def _accepted(process: _Process, tcp: _TcpSocket) -> _TcpSocket:

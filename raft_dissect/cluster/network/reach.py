@@ -6,6 +6,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import Unreached
+from raft_dissect.util.bounded import trim
 from raft_dissect.values import Endpoint, Place
 
 if TYPE_CHECKING:
@@ -128,12 +129,9 @@ class Reachability:
             previous = old.last if old.last < new.last else old.previous
             joined = joined._replace(alive=old.alive or new.alive, heard=old.heard, size=size, previous=previous)
             kept[kept.index(old)] = joined
-        if len(self._found) > _MAX_PAIRS:
-            del self._found[next(iter(self._found))]
-        if len(self._last_seen) > _MAX_PAIRS:
-            del self._last_seen[next(iter(self._last_seen))]
-        if len(self._counted) > _MAX_PAIRS:
-            del self._counted[next(iter(self._counted))]
+        trim(self._found, _MAX_PAIRS)
+        trim(self._last_seen, _MAX_PAIRS)
+        trim(self._counted, _MAX_PAIRS)
 
     def forget(self, before_ns: int) -> None:
         """Drop the periods that ended before `before_ns`."""

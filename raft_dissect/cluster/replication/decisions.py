@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.util.bounded import trim
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -53,8 +55,7 @@ class Decisions:
             self._decide(index, term, place)
             return
         self._waiting.setdefault(index, {})[log] = (leader_term, term)
-        if len(self._waiting) > _MAX_WAITING:
-            del self._waiting[next(iter(self._waiting))]
+        trim(self._waiting, _MAX_WAITING)
         self.awaited = min(self._waiting)
 
     def settle(self, log: LeaderLog, place: Place) -> None:
@@ -70,8 +71,7 @@ class Decisions:
     def _decide(self, index: int, term: int, place: Place) -> None:
         self._decided[index] = term, place
         self.changed.add(index)
-        if len(self._decided) > _MAX_DECIDED:
-            del self._decided[next(iter(self._decided))]
+        trim(self._decided, _MAX_DECIDED)
         self._waiting.pop(index, None)
         self.awaited = min(self._waiting, default=_BEYOND_ALL_INDEXES)
 

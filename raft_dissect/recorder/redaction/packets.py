@@ -9,6 +9,7 @@ from raft_dissect.capture.interfaces.ring_scan import RingColumns
 from raft_dissect.recorder.redaction.flows import Flow
 from raft_dissect.recorder.redaction.names import Unchanged
 from raft_dissect.streams.segments import FIN, RST, SYN, Segment, decode_segment
+from raft_dissect.util.bounded import trim
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
@@ -58,8 +59,7 @@ class Redactor:
         if flow is None or is_syn:
             first = segment.sequence + 1 if is_syn else None
             flow = self._flows[key] = Flow(to_lower_port=key[-4:-2] > key[-2:], first=first)
-            if len(self._flows) > _MAX_FLOWS:
-                del self._flows[next(iter(self._flows))]
+            trim(self._flows, _MAX_FLOWS)
         kept = flow.redact(segment.sequence + is_syn, segment.data, segment.length) if segment.length else b""
         if segment.flags & (FIN | RST):
             del self._flows[key]

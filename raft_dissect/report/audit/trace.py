@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from raft_dissect.cluster.clusters import Clusters
 from raft_dissect.cluster.servers.registry import Servers
 from raft_dissect.report.fact_records import FactRecords
+from raft_dissect.util.bounded import put, trim
 from raft_dissect.values import Message, StreamOpened
 from raft_dissect.wire import table
 
@@ -202,9 +203,7 @@ class _Tracer:
 
     def _replica(self, id_: int) -> _Replica:
         if id_ not in self._replicas:
-            self._replicas[id_] = _Replica(id_)
-            if len(self._replicas) > _MAX_SERVERS:
-                del self._replicas[next(iter(self._replicas))]
+            put(self._replicas, id_, _Replica(id_), _MAX_SERVERS)
             self._emit("InitState", self._replicas[id_], "inferred")
         return self._replicas[id_]
 
@@ -230,8 +229,7 @@ class _Tracer:
         if message.type == table.REQUEST_VOTE:
             pre_vote = bool(message.fields.get("pre_vote"))
             self._last_was_pre_vote[sender, receiver] = pre_vote
-            if len(self._last_was_pre_vote) > _MAX_SERVERS:
-                del self._last_was_pre_vote[next(iter(self._last_was_pre_vote))]
+            trim(self._last_was_pre_vote, _MAX_SERVERS)
             return pre_vote
         if message.type == table.REQUEST_VOTE_RESULT:
             return bool(message.fields.get("pre_vote", self._last_was_pre_vote.get((receiver, sender), True)))
@@ -409,8 +407,7 @@ class _Tracer:
                 self._emit("BecomeFollower", replica, "inferred")
             replica.commit_sent = max(replica.commit_sent, sent.commit)
             replica.changes.update(sent.changes)
-            while len(replica.changes) > _MAX_CHANGES:
-                del replica.changes[next(iter(replica.changes))]
+            trim(replica.changes, _MAX_CHANGES)
 
 
 _Handler = Callable[[_Tracer, Message, _Replica, _Replica], None]
