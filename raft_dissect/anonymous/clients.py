@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from raft_dissect.anonymous import sql
 from raft_dissect.clients.errors import masked
+from raft_dissect.clients.sql import TokenKind, tokenize
 from raft_dissect.wire import MalformedError
 from raft_dissect.wire.client_codec import HEAD, Value, decode_cut, encode_request, encode_response
 from raft_dissect.wire.client_table import REQUESTS, RESPONSES, ROWS_ENDS
@@ -44,6 +44,15 @@ _NUMBERS = {
 _WITH_ADDRESSES = ("ADD", "SERVER", "SERVERS")
 _WITH_SERVER_IDS = (*_WITH_ADDRESSES, "PROMOTE_OR_ASSIGN", "REMOVE", "TRANSFER")
 _IDENTIFIERS = ("filename", "columns")
+_BUILT_IN_NAMES = frozenset(b"BLOB DATETIME INTEGER REAL ROWID TEXT".split())
+_FUNCTIONS = frozenset(
+    b"""ABS AVG CHANGES COALESCE COUNT DATE DATETIME GROUP_CONCAT HEX IFNULL INSTR JULIANDAY LAST_INSERT_ROWID LENGTH
+    LOWER MAX MIN NULLIF PRINTF QUOTE RANDOM RANDOMBLOB ROUND STRFTIME SUBSTR SUM TIME TOTAL TRIM TYPEOF UNIXEPOCH UPPER
+    ZEROBLOB""".split()
+)
+"""Built-in functions. Unless a parenthesis follows, these words are treated as ordinary names."""
+_QUOTES = b'"`['
+_PARAMETERS = b"?:@$#"
 
 
 def length(message: ClientMessage) -> int:
@@ -121,7 +130,7 @@ class _Fields:
 
     def _text(self, name: str, text: bytes) -> bytes:
         if name == "sql":
-            return sql.statement(text, self._identifiers)
+            return _statement(text, self._identifiers)
         if name in _IDENTIFIERS:
             return self._identifiers.pseudonym(text)
         if name == "address" and self._names is not None:
@@ -139,3 +148,32 @@ def _blank(value: float | str | bytes | None) -> float | str | bytes | None:
     if isinstance(value, bytes):
         return pad(bytes(len(value)))
     return None if value is None else 0
+
+
+def _statement(text: bytes, identifiers: Identifiers) -> bytes:
+    """Return anonymized SQL of the same length and structure. Comments are replaced with spaces."""
+    out = bytearray(b" " * len(text))
+    for kind, start, end in tokenize(text.decode("latin-1")):
+        token = text[start:end]
+        if kind in (TokenKind.KEYWORD, TokenKind.OPERATOR):
+            out[start:end] = token
+        elif kind is TokenKind.NAME:
+            out[start:end] = _name(token, identifiers, is_called=text.startswith(b"(", end))
+        elif kind is TokenKind.VALUE:
+            out[start:end] = _value(token)
+    return bytes(out)
+
+
+def _name(token: bytes, identifiers: Identifiers, *, is_called: bool) -> bytes:
+    if token[0] in _QUOTES and len(token) > 1:
+        return token[:1] + identifiers.pseudonym(token[1:-1]) + (b"]" if token.startswith(b"[") else token[:1])
+    is_built_in = token in _BUILT_IN_NAMES or (is_called and token.upper() in _FUNCTIONS)
+    return token if is_built_in else identifiers.pseudonym(token)
+
+
+def _value(token: bytes) -> bytes:
+    if token[0] in _PARAMETERS:
+        return b"?".ljust(len(token), b"1")
+    if token[:1].isdigit() or len(token) == 1:
+        return b"1" * len(token)
+    return b"'" + b"x" * (len(token) - 2) + b"'"

@@ -3,23 +3,26 @@
 from __future__ import annotations
 
 from array import array
+from bisect import bisect_right
 from collections import defaultdict
 from functools import partial
+from heapq import merge
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from raft_dissect.anonymous import clients, messages
 from raft_dissect.anonymous.identifiers import Identifiers
-from raft_dissect.anonymous.member_lists import MemberResponses
 from raft_dissect.anonymous.openings import Openings
-from raft_dissect.anonymous.overlay import Overlay
 from raft_dissect.anonymous.payloads import Payloads
 from raft_dissect.content.writes import SAMPLES
 from raft_dissect.streams import Engine
 from raft_dissect.streams.directions import UNKNOWN
+from raft_dissect.streams.member_lists import response_size
 from raft_dissect.streams.reassembly import Chunk, Reassembly
 from raft_dissect.streams.segments import SYN
 from raft_dissect.values import Diagnostic, Message, Place, StreamOpened
-from raft_dissect.values.clients import ClientExchange
+from raft_dissect.values.clients import ClientExchange, ClientMessage
+from raft_dissect.wire.client_codec import HEAD
 from raft_dissect.wire.table import PREAMBLE_LENGTH
 
 if TYPE_CHECKING:
@@ -28,8 +31,7 @@ if TYPE_CHECKING:
     from raft_dissect.anonymous.messages import Part
     from raft_dissect.anonymous.pseudonyms import Names
     from raft_dissect.streams.segments import Segment
-    from raft_dissect.values import Event, Packet
-    from raft_dissect.values.clients import ClientMessage
+    from raft_dissect.values import Event, Packet, Stream
     from raft_dissect.wire import Handshake
 
 _NO_STREAM = -1
@@ -192,3 +194,80 @@ class Streams:
         for stream, start, end, data in self._unverified:
             if (stream, start) not in unmatched and (stream, end) not in unmatched:
                 self._put(stream, start, data)
+
+
+class MemberResponses:
+    """Consumes the segments of all streams, in capture order."""
+
+    def __init__(self) -> None:
+        self._partial: dict[int, tuple[int, bytes]] = {}  # by stream number: position and bytes so far
+
+    def take(self, stream: Stream, chunk: Chunk) -> ClientMessage | None:
+        """Return the response that `chunk` completes, provided that it starts and ends on segment boundaries."""
+        position, content = self._partial.pop(stream.number, (0, b""))
+        if position + len(content) != chunk.position:
+            position, content = chunk.position, b""
+        content += chunk.data
+        size = response_size(content)
+        if size > len(content):
+            self._partial[stream.number] = position, content
+        if size != len(content):
+            return None
+        _, type_, schema, _ = HEAD.unpack_from(content)
+        message = ClientMessage(stream, chunk.order, chunk.place, type_, schema, content[HEAD.size :])
+        message.position, message.is_request = position, False
+        return message
+
+
+class Overlay:
+    """Accepts pieces in any order.
+
+    Segment payloads are always read from the overlay, so retransmissions stay consistent.
+    """
+
+    __slots__ = ("_data", "_offsets", "_runs", "_sizes", "_starts")
+
+    def __init__(self) -> None:
+        self._data = bytearray()
+        self._starts, self._offsets, self._sizes = array("q"), array("q"), array("I")  # one element per piece
+        self._runs = array("q")  # indexes of pieces that start before the previous one ends
+
+    def put(self, position: int, data: bytes) -> None:
+        """Add a piece. A piece that lies inside another one is dropped."""
+        data = data.rstrip(b"\0")
+        if not data:
+            return
+        if self._starts and position < self._starts[-1] + self._sizes[-1]:
+            self._runs.append(len(self._starts))
+        self._starts.append(position)
+        self._offsets.append(len(self._data))
+        self._sizes.append(len(data))
+        self._data += data
+
+    def read(self, position: int, size: int) -> bytes:
+        """Return `size` bytes starting at `position`."""
+        if self._runs:
+            self._sort()
+        out = bytearray(size)
+        first = max(bisect_right(self._starts, position) - 1, 0)
+        for piece in range(first, bisect_right(self._starts, position + size - 1)):
+            at, offset = self._starts[piece] - position, self._offsets[piece]
+            begin, end = max(at, 0), min(at + self._sizes[piece], size)
+            if begin < end:
+                out[begin:end] = self._data[offset + begin - at : offset + end - at]
+        return bytes(out)
+
+    def _sort(self) -> None:
+        """Sort the pieces by merging their ascending runs.
+
+        `sorted` would need 80 bytes per piece, for millions of pieces.
+        """
+        runs = (range(*bounds) for bounds in pairwise([0, *self._runs, len(self._starts)]))
+        order, end = array("I"), -1
+        for piece in merge(*runs, key=self._starts.__getitem__):
+            if self._starts[piece] + self._sizes[piece] > end:
+                order.append(piece)
+                end = self._starts[piece] + self._sizes[piece]
+        for column in (self._starts, self._offsets, self._sizes):
+            column[:] = array(column.typecode, map(column.__getitem__, order))
+        del self._runs[:]

@@ -6,6 +6,7 @@ import os
 import select
 import stat
 import sys
+import time
 from contextlib import closing
 from typing import TYPE_CHECKING
 
@@ -17,7 +18,6 @@ from raft_dissect.capture.compression import (
     detect_compression,
 )
 from raft_dissect.capture.errors import CaptureError
-from raft_dissect.capture.follow import FollowedFile
 from raft_dissect.capture.formats import HEAD_SIZE, MAGIC_SIZE, reader_class
 from raft_dissect.capture.order import in_order
 from raft_dissect.capture.stream import PeekableStream
@@ -43,6 +43,7 @@ _UNKNOWN_SIZE = 1024 * 1024
 _PEEK_SIZE = 4096
 _PEEK_LIMIT = 1024 * 1024
 """Maximum bytes to read when looking for a file's first packet, before several files are merged."""
+_POLL_SECONDS = 0.2
 
 
 class CaptureFile:
@@ -274,3 +275,30 @@ def _reason(error: OSError) -> str:
     if isinstance(error, IsADirectoryError):
         return "it is a directory; give the capture files in it"
     return f"it cannot be read: {error.strerror or error}"
+
+
+class FollowedFile:
+    """An unbuffered regular file whose `read` waits for data until the file is deleted. Renaming has no effect."""
+
+    def __init__(self, file: RawFile) -> None:
+        self._file = file
+        self._position = 0
+        self.stopped = False
+
+    def stop(self) -> None:
+        """Stop waiting, and treat the current position as the end. A signal handler may call this during `read`."""
+        self.stopped = True
+
+    def read(self, size: int, /) -> bytes:
+        """Return data as soon as any is available, or empty bytes at the end. Raises OSError if the file shrinks."""
+        while not self.stopped:
+            # Check before reading, so that data written just before the deletion is not missed.
+            status = os.fstat(self._file.fileno())
+            data = self._file.read(size) or b""
+            self._position += len(data)
+            if data or status.st_nlink == 0:
+                return data
+            if status.st_size < self._position:
+                raise OSError("the file shrank while it was being followed; if it was rewritten, read it again")
+            time.sleep(_POLL_SECONDS)
+        return b""

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from itertools import count
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raft_dissect.clients.normal import understand
-from raft_dissect.clients.requests import decode_target
 from raft_dissect.clients.statements import Failure, Statement
 from raft_dissect.clients.transactions import TransactionTracker
 from raft_dissect.values.clients import ClientClosed, ClientGap
+from raft_dissect.wire.client_codec import decode_start
 from raft_dissect.wire.client_rows import rows_in, whole_rows_in
 from raft_dissect.wire.client_table import EMPTY, MAX_BODY, REQUEST_NUMBERS, RESPONSE_NUMBERS, ROWS
 from raft_dissect.wire.errors import MalformedError
@@ -38,6 +39,10 @@ MAX_PREPARED_TEXT = 16 << 20
 
 Beyond either limit, a statement's text is treated as unknown.
 """
+_WITH_NUMBER = (REQUEST_NUMBERS["EXEC"], REQUEST_NUMBERS["QUERY"])
+_WORD = 8
+_LONGEST = 4096
+"""Maximum size in bytes of a cached request."""
 
 
 class Clients:
@@ -183,3 +188,45 @@ def _rows_of(response: ClientMessage) -> int:
         return rows_in(response.body)[0]
     except MalformedError:
         return 0
+
+
+class Target(NamedTuple):
+    """The database and the statement that a request refers to."""
+
+    database: int = 0
+    """The database's id on this connection."""
+    statement: int = 0
+    """The id of a prepared statement."""
+    sql: str | None = None
+    """The SQL text, unless the request executes a prepared statement."""
+    understood: Sql | None = None
+
+
+def decode_target(request: ClientMessage) -> Target:
+    """Decode a request up to its parameter values, which are decoded separately on demand."""
+    if request.missing:
+        try:
+            return _target(request.fields)
+        except MalformedError:
+            return Target()
+    body = request.body
+    start = body[: _WORD if request.type in _WITH_NUMBER else body.find(0, _WORD) + 1]
+    decode = _cached if len(start) <= _LONGEST else _decoded
+    return decode(request.type, request.schema, start)
+
+
+def _decoded(type_: int, schema: int, start: bytes) -> Target:
+    try:
+        return _target(decode_start(type_, schema, start, 2))
+    except MalformedError:
+        return Target()
+
+
+_cached = lru_cache(maxsize=2048)(_decoded)
+
+
+def _target(fields: dict[str, int | str]) -> Target:
+    sql = fields.get("sql")
+    text = sql if isinstance(sql, str) else None
+    understood = None if text is None else understand(text)
+    return Target(int(fields.get("database", 0)), int(fields.get("statement", 0)), text, understood)

@@ -14,7 +14,7 @@ import pytest
 from raft_dissect.api import databases as databases_of
 from raft_dissect.capture import open_capture
 from raft_dissect.content import Content, ContentBuilder, Database
-from raft_dissect.content.indexes import Indexes
+from raft_dissect.content.log import Indexes
 from raft_dissect.content.payloads import MAX_BUFFERED
 from raft_dissect.dissection import Dissection
 from raft_dissect.values import Message, Packet

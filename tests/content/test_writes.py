@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raft_dissect.api import analyze
-from raft_dissect.content.rows import changed_rows
 from raft_dissect.content.trees import Trees
+from raft_dissect.content.writes import changed_rows
 from raft_dissect.dissection import Dissection
 from raft_dissect.values import Message
 from raft_dissect.wire import MalformedError

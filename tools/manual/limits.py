@@ -164,8 +164,8 @@ LIMITS = {
         Limit("their texts together", "clients.follower:MAX_PREPARED_TEXT", _size, _NO_TEXT),
         Limit("groups of `--top`", "clients.groups:_MAX_GROUPS", _count, _MERGED),
         Limit("their texts together", "clients.groups:MAX_GROUP_TEXT", _size, _MERGED),
-        Limit("statements held back for ordering", "clients.ordering:MAX_WAITING", _count, _EARLY),
-        Limit("their size together", "clients.ordering:MAX_WAITING_BYTES", _size, _EARLY),
+        Limit("statements held back for ordering", "clients.tracker:MAX_WAITING", _count, _EARLY),
+        Limit("their size together", "clients.tracker:MAX_WAITING_BYTES", _size, _EARLY),
     ),
     "Databases": (
         Limit("databases in a snapshot", "content.payloads:MAX_DATABASES", _count, "the snapshot counts as missing"),

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 from raft_dissect.capture.capturing import Capturing, SourceStatistics
 from raft_dissect.capture.drops import PendingDrops, discarded, dropped
 from raft_dissect.capture.errors import UnavailableError
-from raft_dissect.capture.interfaces.batching import Batching
 from raft_dissect.capture.interfaces.names import InterfaceNames
 from raft_dissect.capture.shutdown import Shutdown
 from raft_dissect.util.units import NEVER_NS, counted
@@ -37,6 +36,11 @@ _SETTLE_SECONDS = 0.02
 """How long another CPU may take to put an accepted packet into the ring."""
 _HOLD_NS = 250_000_000
 """Slightly more than twice the kernel's block timeout, so any packet older than this is already readable."""
+_PAUSE_SECONDS = 0.5
+_LIGHT_BYTES = 1 << 20
+"""Traffic counts as light if at most this many bytes, a small fraction of a ring, arrive between two pauses."""
+_HEAVY_SECONDS = 1.0
+"""After heavy traffic, the reader does not pause for this long."""
 
 
 def open_interfaces(
@@ -235,3 +239,21 @@ class LiveCapture(Capturing):
 
 def _time(block: PacketBlock) -> int:
     return block.columns.times[block.begin]
+
+
+class Batching:
+    """Decides whether the reader may sleep once it has emptied the rings."""
+
+    def __init__(self) -> None:
+        self._bytes = 0
+        self._resume_at = 0.0
+
+    def note(self, block: PacketBlock) -> None:
+        self._bytes += block.columns.size(block.begin, block.end)
+        if self._bytes > _LIGHT_BYTES:
+            self._bytes, self._resume_at = 0, time.monotonic() + _HEAVY_SECONDS
+
+    def pause(self) -> None:
+        if time.monotonic() >= self._resume_at:
+            self._bytes = 0
+            time.sleep(_PAUSE_SECONDS)
