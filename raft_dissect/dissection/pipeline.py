@@ -1,0 +1,385 @@
+"""Run a capture through the stream engine, from files or packets to messages and other events."""
+
+from __future__ import annotations
+
+from itertools import chain
+from typing import TYPE_CHECKING
+
+from raft_dissect.capture import Capture
+from raft_dissect.capture.running_time import Ticks
+from raft_dissect.dissection.client_waits import LongWaits, Waited
+from raft_dissect.dissection.plaintext import Plaintext
+from raft_dissect.dissection.sources import PacketSource, Path, Source, open_source
+from raft_dissect.streams import Engine
+from raft_dissect.streams.wrappers import wrappers
+from raft_dissect.util.units import NEVER_NS
+from raft_dissect.values import (
+    CaptureProblem,
+    Diagnostic,
+    MemberList,
+    Message,
+    Packet,
+    Place,
+    ProcessEvent,
+    StreamOpened,
+    TimePassed,
+    TlsSecrets,
+    Undecrypted,
+)
+from raft_dissect.values.batches import MessageBatch, PacketBlock
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Iterator, Sequence
+
+    from raft_dissect.capture.period import Period
+    from raft_dissect.capture.running_time import Item, RunningTime
+    from raft_dissect.streams import Statistics
+    from raft_dissect.streams.payload import LargePayloads
+    from raft_dissect.tls.decryption import Decryption
+    from raft_dissect.tls.estimates import SealedFacts
+    from raft_dissect.tls.estimates.traffic import EncryptedTraffic
+    from raft_dissect.tls.keylog import KeyLog
+    from raft_dissect.values import Arrival, Event
+    from raft_dissect.values.clients import ClientEvent
+
+
+class Dissection:
+    """One pass of the stream engine over a capture.
+
+    Iterating yields every event: messages, streams that open and close, and diagnostics for missing or damaged data. A
+    dissection can be iterated over only once. See `messages` for the exceptions and the shared arguments.
+    """
+
+    def __init__(
+        self,
+        source: Source,
+        *,
+        ports: Collection[int] | None = None,
+        layout: str | None = None,
+        keep_payload: bool = False,
+        largest_payload: int | None = None,
+        hash_payload: bool = False,
+        digest_data: bool = False,
+        samples: int = 0,
+        clients: bool = False,
+        waits: bool = False,
+        follow: bool = False,
+        tls_keys: Path | KeyLog | None = None,
+        via_tshark: bool | None = False,
+        watch_sealed: bool = False,
+        time: RunningTime | None = None,
+        period: Period | None = None,
+        members: MemberList | None = None,
+        large_payloads: LargePayloads | None = None,
+    ) -> None:
+        """Open a capture. These arguments are in addition to those of `messages`:
+
+        - `largest_payload`: maximum size in bytes of a payload that is kept (default: 64 MiB).
+        - `large_payloads`: returns the consumer of a payload that is too large to keep.
+        - `digest_data`: attach the CRC-32 of each entry's data to its message.
+        - `samples`: keep the payloads of the first messages with new entries, up to this many bytes in total.
+        - `clients`: parse all traffic of dqlite clients; see `take_clients`.
+        - `waits`: parse client traffic only around long waits; see `waited`.
+        - `via_tshark=None`: use tshark only if the first packets show that it would help.
+        - `watch_sealed`: estimate from TLS traffic that cannot be decrypted; see `sealed`.
+        - `time`: converts times so that they continue when the capture clock is set back.
+        - `period`: a time range. Earlier packets only identify the servers, and later ones are not read.
+        - `members`: a member list, which is only stored for the analysis.
+        """
+        self.members = members
+        """The member list that the user supplied, if any. Lists that servers send are events."""
+        self._period = period
+        self._is_before_period = period is not None and not period.has_begun
+        self._samples = samples
+        self._engine = Engine(
+            ports,
+            layout=layout,
+            keep_payload=keep_payload,
+            largest_payload=largest_payload,
+            large_payloads=large_payloads,
+            hash_payload=hash_payload,
+            digest_data=digest_data,
+            samples=0 if self._is_before_period else samples,
+            clients=clients,
+        )
+        self._long_waits = LongWaits(ports) if waits else None
+        self._items = open_source(source, follow)
+        self._plaintext = Plaintext(ports)
+        self.observations = self._engine.observations
+        """The evidence about hosts and connections so far, for the analysis."""
+        self.observations.supplied_members = members
+        self.observations.records = [] if watch_sealed else None
+        self._encrypted: EncryptedTraffic | None = None
+        try:
+            self._plaintext.start(via_tshark, tls_keys, keys_grow=follow or not isinstance(self._items, Capture))
+        except Exception:
+            self.close()
+            raise
+        self._time = time
+        self._time_ns = 0
+        self._read_ahead_ns = NEVER_NS
+        self._begun = False
+        self._nothing = MessageBatch.of([])  # the result of most ticks
+
+    @property
+    def capture(self) -> Capture | None:
+        """The opened files; None if the source is not a file."""
+        return self._items if isinstance(self._items, Capture) else None
+
+    @property
+    def files(self) -> tuple[str, ...]:
+        """The paths that `Place.file` indexes; empty if the source is not a file."""
+        return () if self.capture is None else tuple(self.capture.files)
+
+    @property
+    def decryption(self) -> Decryption | None:
+        """The TLS decryption stage; None as long as there are no secrets."""
+        return self._plaintext.decryption
+
+    @property
+    def statistics(self) -> Statistics:
+        """The engine's counters so far."""
+        return self._engine.statistics
+
+    def __iter__(self) -> Iterator[Event]:
+        return chain.from_iterable(self.batches())
+
+    def batches(self) -> Iterator[MessageBatch]:
+        """Iterate over the same events in columnar batches, each valid until the next is requested.
+
+        This is the cheapest way to read the fields of all messages, because it creates no message objects.
+        """
+        beats = self.beats(0)
+        return (batch for batch, _ in beats)
+
+    def beats(self, every_ns: int, *, together: bool = False) -> Iterator[tuple[MessageBatch, int | None]]:
+        """Iterate over (batch, tick), where tick is a multiple of `every_ns` of capture time, or None between ticks.
+
+        At a tick, all earlier packets and expired timers have been processed. The same packets in the same order give
+        the same events up to each tick, whatever their source. A reordered packet belongs to the tick in which it
+        arrives.
+
+        With `together`, a batch of complete, consecutive messages may span several ticks, which are then not yielded.
+        The caller can recover them from the message times, up to `statistics.last_ns`.
+        """
+        if self._begun:
+            raise RuntimeError("a Dissection can be iterated over only once; create another")
+        self._begun = True
+        return self._ticks(every_ns, together=together)
+
+    def limit_read_ahead(self, time_ns: int) -> None:
+        """End batches that span several ticks at the first tick at or after a time (nanoseconds since the epoch).
+
+        `observations` always include a batch's last packet, so they are exact only at the end of a batch.
+        """
+        self._read_ahead_ns = time_ns
+
+    def take_clients(self) -> Sequence[ClientEvent]:
+        """Return the events of dqlite clients since the last call; none without `clients`."""
+        return self._engine.take_clients()
+
+    def waited(self) -> Waited:
+        """Return the longest waits of dqlite clients; none without `waits`."""
+        return Waited() if self._long_waits is None else self._long_waits.waited(self.observations.clients)
+
+    def arriving(self) -> Sequence[Arrival]:
+        """Return the messages that are still being received, such as a large snapshot."""
+        return self._engine.arriving()
+
+    def wrappers(self) -> tuple[str, ...]:
+        """Return the encapsulations whose packets were skipped, and which `via_tshark` may be able to unwrap."""
+        if self._plaintext.unwrapping is not None:
+            return ()
+        return wrappers(self.statistics.skipped)
+
+    def tls_ports(self) -> Sequence[int]:
+        """Return the destination ports of undecrypted TLS connections, most frequent first."""
+        return [port for port, _ in self._engine.tls_ports().most_common()]
+
+    def unread_beside_raft(self) -> int:
+        """Return the number of TLS connections that were not decrypted, although others to the same ports were."""
+        return self._engine.unread_beside_raft()
+
+    def _ticks(self, every_ns: int, *, together: bool) -> Iterator[tuple[MessageBatch, int | None]]:
+        engine, source = self._engine, self._items
+        beats = Ticks(every_ns) if every_ns else None
+        items: Iterable[Item] = source.blocks() if isinstance(source, PacketSource) else source
+        if self._period is not None:
+            items = self._period.cut(items)
+        try:
+            items = self._plaintext.read(items if self._time is None else self._time.run(items))
+            for item in items:
+                engine.statistics.bytes += self._plaintext.take_removed()
+                if self._is_before_period and self._period is not None and self._period.has_begun:
+                    self._is_before_period = False
+                    self._engine.sample(self._samples)
+                    self._engine.turns.reset()
+                    self.observations.since_ns = self._time_ns + 1
+                    self.statistics.reset()
+                for batch, tick_ns in self._take(item, beats, every_ns if together else 0):
+                    self._observe(batch)
+                    yield self._inside(batch), tick_ns
+                if isinstance(item, TimePassed):
+                    engine.recorded_until(item.time_ns)
+            yield self._inside(MessageBatch.of(engine.close())), None
+            if self._is_before_period:
+                self.statistics.reset()  # the period had no packets
+        finally:
+            self.close()
+
+    def close(self) -> None:
+        """Close the capture and stop tshark. Iterating to the end does that too."""
+        self._plaintext.stop()
+        if isinstance(self._items, PacketSource):
+            self._items.close()
+
+    def _take(self, item: Item, beats: Ticks | None, every_ns: int) -> Iterator[tuple[MessageBatch, int | None]]:
+        """Feed one item to the engine, and emit the ticks that fall before or within the item."""
+        if beats is None:
+            yield self._feed(item), item.time_ns if isinstance(item, TimePassed) else None
+        elif isinstance(item, PacketBlock):
+            yield from self._by_tick(item, beats, every_ns)
+        else:
+            if isinstance(item, (Packet, TimePassed, ProcessEvent)):
+                yield from self._pass(beats, item.time_ns)
+            if not isinstance(item, TimePassed):
+                yield self._feed(item), None
+
+    def _by_tick(self, block: PacketBlock, beats: Ticks, every_ns: int) -> Iterator[tuple[MessageBatch, int | None]]:
+        """Feed a block tick by tick. With `every_ns`, ticks with only ordinary messages are merged."""
+        times, begin = block.columns.times, block.begin
+        while begin < block.end:
+            yield from self._pass(beats, times[begin])
+            rest = block.part(begin, block.end)
+            batch, begin = self._engine.feed_until(rest, beats.next_ns, every_ns, self._read_ahead_ns)
+            self._time_ns = times[begin - 1]
+            beats.skip_to(self._engine.statistics.last_ns or 0)
+            yield batch, None
+
+    def _pass(self, beats: Ticks, time_ns: int) -> Iterator[tuple[MessageBatch, int]]:
+        """Emit the ticks up to `time_ns`."""
+        for passed in beats.advance_to(time_ns):
+            yield self._feed(passed), passed.time_ns
+
+    def _inside(self, batch: MessageBatch) -> MessageBatch:
+        """Return the batch unchanged within the period. Before the period, keep only events that identify servers."""
+        if not self._is_before_period:
+            return batch
+        return MessageBatch.of([event for _, event in batch.others if _identifies(event)])
+
+    @property
+    def encrypted(self) -> EncryptedTraffic | None:
+        """The Raft links inside undecrypted TLS; None without TLS, or without `watch_sealed`."""
+        is_opened = self.decryption is not None and self.decryption.counts["decrypted"]
+        return None if is_opened else self._encrypted
+
+    def sealed(self) -> tuple[SealedFacts, ...]:
+        """Return the current estimates for servers inside undecrypted TLS; none without `watch_sealed`."""
+        traffic, statistics = self.encrypted, self.statistics
+        if traffic is None:
+            return ()
+        from raft_dissect.tls.estimates.estimates import estimate  # imported lazily: few captures have TLS
+
+        times = statistics.first_ns or 0, statistics.last_ns or 0
+        return tuple(estimate(links, *times, traffic.dropped) for links in traffic.groups())
+
+    def forget(self, before_ns: int) -> None:
+        """Drop the observations that ended before `before_ns` (nanoseconds since the epoch)."""
+        self.observations.forget(before_ns)
+        if self._encrypted is not None:
+            self._encrypted.forget(before_ns)
+
+    def _observe(self, batch: MessageBatch) -> None:
+        """Record the events that belong to no single cluster, and forward the TLS records."""
+        observations = self.observations
+        for _, event in batch.others:
+            if isinstance(event, MemberList):
+                observations.member_lists.append(event)
+            elif isinstance(event, ProcessEvent):
+                observations.process(event)
+        if observations.records:
+            self._encrypted = self._encrypted or _begin_encrypted()
+            self._encrypted.feed(() if self._is_before_period else observations.records)
+            observations.clients.take_records(observations.records)
+            observations.records.clear()
+
+    def _feed(self, item: Item) -> MessageBatch:
+        engine = self._engine
+        if isinstance(item, Undecrypted):
+            return MessageBatch.of(engine.end_clear_text(item))
+        if isinstance(item, TlsSecrets):
+            return MessageBatch.of([])
+        if isinstance(item, PacketBlock):
+            self._time_ns = item.columns.times[item.end - 1]
+            batch = engine.feed_block(item)
+            if self._long_waits is not None and engine.turns.has_statements and not self._is_before_period:
+                self._long_waits.take(item, engine.turns.waits)
+                engine.turns.waits.clear()
+            return batch
+        if isinstance(item, TimePassed):
+            events = engine.pass_time(item.time_ns)
+            return MessageBatch.of(events) if events else self._nothing
+        if isinstance(item, CaptureProblem):
+            return MessageBatch.of([self._problem(item)])
+        self._time_ns = item.time_ns
+        return MessageBatch.of(engine.feed_process(item) if isinstance(item, ProcessEvent) else engine.feed(item))
+
+    def _problem(self, problem: CaptureProblem) -> Diagnostic:
+        time_ns = self._time_ns if problem.time_ns is None else problem.time_ns
+        place = Place(time_ns, problem.frame, problem.file)
+        if problem.kind == "dropped":
+            self.observations.drops.add(Place(time_ns - problem.duration_ns, 0), Place(time_ns, 0))
+        offset = problem.offset if problem.kind.startswith("file") else None
+        return Diagnostic(problem.kind, place, None, offset, problem.size, problem.detail)
+
+
+def _identifies(event: Event) -> bool:
+    """Whether an event identifies a server, or shows which traced processes are running."""
+    if isinstance(event, ProcessEvent):
+        return event.kind != "connect_failed"
+    return isinstance(event, (StreamOpened, MemberList))
+
+
+def _begin_encrypted() -> EncryptedTraffic:
+    from raft_dissect.tls.estimates.traffic import EncryptedTraffic  # imported lazily: few captures have TLS
+
+    return EncryptedTraffic()
+
+
+def messages(
+    source: Source,
+    *,
+    ports: Collection[int] | None = None,
+    layout: str | None = None,
+    keep_payload: bool = False,
+    hash_payload: bool = False,
+    follow: bool = False,
+    tls_keys: Path | None = None,
+    via_tshark: bool = False,
+) -> Iterator[Message]:
+    """Iterate over the RPC messages of a capture, in the order in which they are completed.
+
+    - `source`: the path of a capture file, several paths to merge (parts of a rotation, or several capture points), or
+      packets. `-` is standard input.
+    - `ports`: the TCP ports that carry Raft, at either end. By default Raft is recognised by its content on any port.
+    - `layout`: the wire layout to assume when a message is ambiguous.
+    - `keep_payload`, `hash_payload`: attach each message's payload (up to 64 MiB), or its SHA-256.
+    - `follow`: tail a single uncompressed file until it is removed. Pipes and packets are not affected.
+    - `tls_keys`: a TLS key log, with which tshark decrypts. Secrets inside a pcapng file are used without it.
+    - `via_tshark`: let tshark unwrap the link types and tunnels that are not supported otherwise.
+
+    Raises CaptureError if a file cannot be read or followed, and its subclass UnavailableError if the key log cannot be
+    read or tshark is missing. Raises ValueError for an invalid port, an unknown layout, or an empty source. Gaps and
+    file damage are skipped silently; iterate over a `Dissection` to get their diagnostics.
+    """
+    dissection = Dissection(
+        source,
+        ports=ports,
+        layout=layout,
+        keep_payload=keep_payload,
+        hash_payload=hash_payload,
+        follow=follow,
+        tls_keys=tls_keys,
+        via_tshark=via_tshark,
+    )
+    return (event for event in dissection if isinstance(event, Message))
