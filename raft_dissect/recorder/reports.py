@@ -41,7 +41,7 @@ def finish_bundle(bundle: Path, manifest: Manifest, room: int, zone: tzinfo) -> 
     This function changes the working directory, so that the reports name their capture without a path.
     """
     os.chdir(bundle)
-    extent = _seal_capture()
+    extent = _finish_capture()
     manifest.begin, manifest.end, manifest.drops = time_text(extent.first_ns), time_text(extent.last_ns), extent.dropped
     manifest.closed = manifest.closed or manifest.end
     for name, pieces in _contents(manifest, zone):
@@ -53,7 +53,7 @@ def finish_bundle(bundle: Path, manifest: Manifest, room: int, zone: tzinfo) -> 
     os.close(folder)
 
 
-def _seal_capture() -> Extent:
+def _finish_capture() -> Extent:
     """Remove a chunk that a crash left incomplete, and flush the capture to disk."""
     extent = Extent()
     with open(CAPTURE, "r+b") as file:

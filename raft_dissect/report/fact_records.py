@@ -9,7 +9,7 @@ from raft_dissect.cluster.facts import Refusal
 from raft_dissect.report.annotations import names_servers
 from raft_dissect.report.records import configuration_record
 from raft_dissect.report.server_ids import with_id_strings
-from raft_dissect.report.tables import FACTS, SEALED
+from raft_dissect.report.tables import ENCRYPTED, FACTS
 from raft_dissect.util.percentiles import Spread
 from raft_dissect.values import Endpoint, Place
 from raft_dissect.wire import ConfigurationServer
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from raft_dissect.report.times import Clock
 
 Record = dict[str, Any]
-_KINDS = {fact.type: fact for fact in (*FACTS.values(), *SEALED) if fact.type}
+_KINDS = {fact.type: fact for fact in (*FACTS.values(), *ENCRYPTED) if fact.type}
 
 
 class FactRecords:

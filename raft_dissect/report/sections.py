@@ -395,9 +395,9 @@ ESTIMATED: dict[str, Section] = {
     ),
     **{key: SECTIONS[key] for key in ("absences", "link_faults", "unreached")},
 }
-"""The sections of an estimated cluster. The text report takes its servers and leaders from `SEALED`."""
-SEALED: dict[str, Section] = {
-    "sealed_servers": _section(
+"""The sections of an estimated cluster. The text report takes its servers and leaders from `ENCRYPTED`."""
+ENCRYPTED: dict[str, Section] = {
+    "encrypted_servers": _section(
         "Encrypted traffic: servers (~: estimated from TLS record sizes and timing)",
         attrgetter("peers"),
         column("server", formatters.encrypted_server("address")),
@@ -407,7 +407,7 @@ SEALED: dict[str, Section] = {
         column("~active", lambda fact, page, _: f"{page.time(fact.first)} - {page.time(fact.last)}"),
         note="opened: connections to other servers; short-lived: those that ended after a few records",
     ),
-    "sealed_leaders": _section(
+    "encrypted_leaders": _section(
         "Encrypted traffic: leaders (estimated)",
         attrgetter("leaders"),
         column("leader", formatters.encrypted_server("leader")),
@@ -416,7 +416,7 @@ SEALED: dict[str, Section] = {
         *_columns(estimated(count), rounds="#responses"),
         *_columns(frame, first="#frame"),
     ),
-    "sealed_bursts": _section(
+    "encrypted_bursts": _section(
         "Encrypted traffic: bursts (estimated)",
         attrgetter("bursts"),
         *_columns(time, first="time"),
@@ -428,7 +428,7 @@ SEALED: dict[str, Section] = {
         *_columns(display_word(BURSTS), looks_like="~looks like"),
         *_columns(frame, first="#frame"),
     ),
-    "sealed_silences": _section(
+    "encrypted_silences": _section(
         "Encrypted traffic: silent periods (estimated)",
         attrgetter("silences"),
         column("server", formatters.encrypted_server("server")),

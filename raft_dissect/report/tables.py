@@ -363,7 +363,7 @@ FACTS: dict[str, Fact] = {
     ),
 }
 """The kinds of facts, in the order of the JSON report. Each key names a list in `ClusterFacts`, JSON and CSV."""
-SEALED = (
+ENCRYPTED = (
     _estimated("SealedPeer", "address", "connections", "short_connections", records="sent", bytes="sent_bytes"),
     _estimated("SealedLeader", "leader", answered="rounds"),
     _estimated("SealedBurst", "records", "bytes", "looks_like", src="sender", dst="receiver"),

@@ -56,7 +56,7 @@ _HANDSHAKE_RECORDS = 16
 # Connection states.
 _UNDECIDED = 0
 _CLEAR = 1  # not TLS
-_SEALED = 2  # TLS that cannot be decrypted
+_ENCRYPTED = 2  # TLS that cannot be decrypted
 _OPEN = 3  # TLS that is decrypted
 
 
@@ -347,7 +347,7 @@ class Decryption:
         if segment.flags & SYN or not records.is_begin(segment.data):
             connection.state = _CLEAR
             if not known and records.is_record(segment.data):
-                connection.state = _SEALED
+                connection.state = _ENCRYPTED
                 self.counts["begun_midway"] += 1
             return
         if not known:
@@ -371,11 +371,11 @@ class Decryption:
                 break
             time.sleep(_POLL_SECONDS)
         if not self._secrets.of(random):
-            connection.state = _SEALED
+            connection.state = _ENCRYPTED
             self.counts["without_secret"] += 1
             return
         if not self._has_tshark():
-            connection.state = _SEALED
+            connection.state = _ENCRYPTED
             self.counts["without_tshark"] += 1
             return
         connection.state = _OPEN

@@ -41,7 +41,7 @@ local function decrypted()
     for _, name in ipairs({"http/1.1", "h2"}) do named:set(name, plain) end
 
     -- TLS 1.3 labels every encrypted record as application data. Its real type is known only after decryption.
-    local function is_sealed()
+    local function is_encrypted()
         local kind = inner()
         if kind then return kind.value == APPLICATION_DATA end
         return outer() ~= nil
@@ -50,7 +50,7 @@ local function decrypted()
     local records = Listener.new("frame", "tls")
 
     function records.packet(pinfo)
-        if given ~= pinfo.number and is_sealed() then answer("U", pinfo.number, "") end
+        if given ~= pinfo.number and is_encrypted() then answer("U", pinfo.number, "") end
     end
 end
 

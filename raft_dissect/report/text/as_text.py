@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.kinds import explain_command, is_ongoing
 from raft_dissect.report.names import names_in
-from raft_dissect.report.sections import ESTIMATED, SEALED, SECTIONS
+from raft_dissect.report.sections import ENCRYPTED, ESTIMATED, SECTIONS
 from raft_dissect.report.text.page import Page
 from raft_dissect.report.text.section_text import section_lines
 from raft_dissect.report.text.status import status
@@ -99,7 +99,7 @@ def _tables(report: Report, page: Page) -> Iterator[str]:
         for key, section in (ESTIMATED if facts.estimated else SECTIONS).items():
             yield from _section(section.title, section_lines(key, section, facts, page), page)
     for estimated in report.sealed:
-        for key, section in SEALED.items():
+        for key, section in ENCRYPTED.items():
             yield from _section(section.title, section_lines(key, section, estimated, page), page)
 
 

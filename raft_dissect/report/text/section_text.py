@@ -254,6 +254,6 @@ _ADDITIONS: dict[str, Callable[[list[str], Any, Page], list[str]]] = {
     "leaderless": _unknown_leaders,
     "paths": _hidden_paths,
     "writes": _about_writes,
-    "sealed_leaders": _heartbeats,
+    "encrypted_leaders": _heartbeats,
 }
 """For each section, a function that adds notes to the section's table."""
