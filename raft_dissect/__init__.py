@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from raft_dissect import api
-    from raft_dissect.api import analyze, assert_audit_passes, databases, health, records, statements
+    from raft_dissect.api import analyze, assert_audit_passes, data_directories, databases, health, records, statements
     from raft_dissect.capture import CaptureError
     from raft_dissect.dissection import Dissection, messages
     from raft_dissect.report import Report
@@ -31,6 +31,7 @@ __all__ = [
     "api",
     "assert_audit_passes",
     "bind",
+    "data_directories",
     "databases",
     "health",
     "messages",
@@ -51,6 +52,7 @@ _MODULES = {
     "Report": "report",
     "analyze": "api",
     "assert_audit_passes": "api",
+    "data_directories": "api",
     "databases": "api",
     "health": "api",
     "messages": "dissection",

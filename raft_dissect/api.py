@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from raft_dissect.clients import Statement, StatementTracker
     from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.content import Content
+    from raft_dissect.disk.results import DiskReport
+    from raft_dissect.disk.startup import Library
     from raft_dissect.dissection import Path, Source
     from raft_dissect.events import ClusterEvent
     from raft_dissect.report import Report
@@ -248,6 +250,20 @@ def assert_audit_passes(
     if message := failure(audited, damage, dissection, fail_on, ports):
         raise AssertionError(message)
     return audited.verdicts
+
+
+def data_directories(*paths: Path, library: Library | None = None) -> DiskReport:
+    """Read Raft data directories, predict whether their servers will start, and compare their logs.
+
+    Each path is a data directory, a folder above one or several, or a tar archive. Without paths, the directories on
+    this host are read. `library` is `raft`, `dqlite` or `cowsql`; by default it is inferred. Nothing is written.
+
+    Raises CaptureError if a path is unreadable or has no Raft files, and ValueError for an unknown library. Damage
+    inside a directory does not raise; it is listed in the findings.
+    """
+    from raft_dissect.disk.analysis import analyze_directories
+
+    return analyze_directories(paths, library)
 
 
 def records(

@@ -28,6 +28,7 @@ _COMMANDS = (
     "events",
     "report",
     "health",
+    "disk",
     "audit",
     "explain",
     "ladder",

@@ -46,11 +46,13 @@ def _meanings() -> dict[str, dict[str, str]]:
     from raft_dissect.audit import RULES
     from raft_dissect.diagnosis.kinds import KINDS as FINDINGS
     from raft_dissect.diagnosis.topics import TOPICS
+    from raft_dissect.disk.results import KINDS as DISK_FINDINGS
     from raft_dissect.events.kinds import KINDS, LIVE_KINDS
 
     return {
         "topic": {name: topic.title for name, topic in TOPICS.items()},
         "finding": {name: kind.meaning for name, kind in FINDINGS.items()},
+        "disk finding": {name: kind.meaning for name, kind in DISK_FINDINGS.items()},
         "event": {name: kind.meaning for name, kind in (KINDS | LIVE_KINDS).items()},
         "rule": {rule.id: rule.title for rule in RULES},
     }
@@ -80,7 +82,7 @@ def _index(style: Style, width: int) -> Iterator[Iterable[str]]:
     from raft_dissect.report.text.explanations import index_text
 
     meanings = _meanings()
-    for category in ("topic", "finding", "event"):
+    for category in ("topic", "finding", "disk finding", "event"):
         yield index_text(f"{category.capitalize()}s", meanings[category], style, width)
     yield ["`raft-dissect audit --rules` lists the audit rules."]
 
@@ -90,6 +92,7 @@ def _explanations(names: Sequence[str], style: Style, width: int) -> Iterator[It
     from raft_dissect.audit import RULES
     from raft_dissect.diagnosis.kinds import KINDS as FINDINGS
     from raft_dissect.diagnosis.topics import TOPICS
+    from raft_dissect.disk.results import KINDS as DISK_FINDINGS
     from raft_dissect.events.kinds import KINDS as EVENTS
     from raft_dissect.report.audit.catalogue import rule_text
     from raft_dissect.report.text.explanations import definition_text, topic_text
@@ -97,11 +100,12 @@ def _explanations(names: Sequence[str], style: Style, width: int) -> Iterator[It
     meanings = _meanings()
     topics: list[str] = []
     for name in dict.fromkeys(names):
-        for category in ("finding", "event"):
+        for category in ("finding", "disk finding", "event"):
             if name in meanings[category]:
                 yield definition_text(name, category, meanings[category][name], style, width)
         yield from (rule_text(rule, style, width) for rule in RULES if rule.id == name)
         topics += [name] if name in TOPICS else []
-        topics += [topic for kinds in (FINDINGS, EVENTS) if name in kinds for topic in kinds[name].topics]
+        for kinds in (FINDINGS, DISK_FINDINGS, EVENTS):
+            topics += kinds[name].topics if name in kinds else ()
     for name in dict.fromkeys(topics):
         yield topic_text(name, TOPICS[name], style, width)

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 TASKS = {
-    "diagnose a cluster": ("health", "report", "explain"),
+    "diagnose a cluster": ("health", "report", "disk", "explain"),
     "follow what happens": ("live", "record", "events"),
     "inspect the protocol": ("messages", "ladder", "audit"),
     "inspect SQL and data": ("sql", "databases"),
@@ -32,6 +32,10 @@ EXAMPLES: dict[str, dict[str, str]] = {
         "diagnose a capture": "raft-dissect report raft.pcap",
         "merge two servers' captures, and show all tables": "raft-dissect report --full node1.pcap node2.pcap",
         "write an HTML page with a timeline": "raft-dissect report --html report.html raft.pcap",
+    },
+    "disk": {
+        "find out why the server on this host does not start": "sudo raft-dissect disk",
+        "find the member with the newest log": "raft-dissect disk node1.tar.gz node2.tar.gz node3.tar.gz",
     },
     "explain": {
         "show the troubleshooting steps for a finding": "raft-dissect explain no_leader",
@@ -107,6 +111,14 @@ EXIT_CODES: dict[str, dict[int, str]] = {
         12: "unknown: the capture does not show the state",
     },
     "live": _USAGE_OR_BUG | {3: "no such interface or process, or cannot write the capture", 4: _NO_PERMISSION},
+    "disk": _USAGE_OR_BUG
+    | {
+        0: "no damage found",
+        1: "a directory is damaged, or the logs conflict",
+        3: "DIR is unreadable, or has no Raft files",
+        4: "cannot write output, or no permission to read DIR",
+        12: "unknown: the server is running, or a file cannot be verified",
+    },
     "explain": _USAGE_OR_BUG | {2: "usage error, or unknown NAME"},
     "wireshark": _USAGE_OR_BUG | {4: "tshark is missing or too old, or cannot install or load the dissector"},
 }

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from raft_dissect.wire.btree import Value
 
 LXD_DATABASE, LXD_RAFT_DIRECTORY = "local.db", "global"
-_MAX_DATABASE_BYTES = 16 * MAX_BYTES
+MAX_DATABASE_BYTES = 16 * MAX_BYTES
 
 
 class StoredMembers(NamedTuple):
@@ -43,8 +43,8 @@ def stored_members(root: str, directory: PurePosixPath) -> StoredMembers | None:
     is_lxd = directory.name == LXD_RAFT_DIRECTORY and os.path.lexists(f"{root}{directory.with_name(LXD_DATABASE)}")
     path = directory.with_name(LXD_DATABASE) if is_lxd else directory / "cluster.yaml"
     try:
-        content = _read_regular_file(f"{root}{path}", _MAX_DATABASE_BYTES if is_lxd else MAX_BYTES)
-        return StoredMembers(path, _raft_nodes(content) if is_lxd else parse_members(content))
+        content = _read_regular_file(f"{root}{path}", MAX_DATABASE_BYTES if is_lxd else MAX_BYTES)
+        return StoredMembers(path, raft_nodes(content) if is_lxd else parse_members(content))
     except FileNotFoundError:
         return None
     except OSError as error:
@@ -68,20 +68,33 @@ def _read_regular_file(path: str, limit: int) -> bytes:
     return content
 
 
-def _raft_nodes(database: bytes) -> MemberList:
-    """Parse `raft_nodes`. Its columns are id, address, role and name; the oldest releases lack the last two."""
-    if not sqlite.is_header(database):
-        raise ValueError("not an SQLite database")
-    schema = (row for _, row in _rows(database, 1) if row[:2] == ["table", "raft_nodes"] and len(row) > 3)
-    root = next((row[3] for row in schema), None)
-    if not isinstance(root, int):
-        raise ValueError("no table raft_nodes")
+def raft_nodes(database: bytes) -> MemberList:
+    """Parse the table `raft_nodes` of a `local.db`; raises ValueError.
+
+    Its columns are id, address, role and name; the oldest releases lack the last two.
+    """
     rows = [
         dict(zip(("id", "address", "role", "name"), (id_, *row[1:]), strict=False))
-        for id_, row in _rows(database, root)
+        for id_, row in _table(database, "raft_nodes")
     ]
     members = members_from(rows) if rows else ()
     return MemberList(tuple(member._replace(name=_name(row)) for member, row in zip(members, rows, strict=True)))
+
+
+def cluster_address(database: bytes) -> Value:
+    """Return the server's own address from a `local.db`; None if it is not set. Raises ValueError."""
+    settings = {row[1]: row[2] for _, row in _table(database, "config") if len(row) > 2}
+    return settings.get("cluster.https_address") or settings.get("core.https_address")
+
+
+def _table(database: bytes, name: str) -> Iterator[tuple[int | None, list[Value]]]:
+    if not sqlite.is_header(database):
+        raise ValueError("not an SQLite database")
+    schema = (row for _, row in _rows(database, 1) if row[:2] == ["table", name] and len(row) > 3)
+    root = next((row[3] for row in schema), None)
+    if not isinstance(root, int):
+        raise ValueError(f"no table {name}")
+    return _rows(database, root)
 
 
 def _name(row: dict[str, Value]) -> str | None:
