@@ -38,7 +38,7 @@ from raft_dissect.cluster.state.server_states import StateReader
 from raft_dissect.cluster.state.visibility import Visibility
 from raft_dissect.cluster.state.writes import with_writes
 from raft_dissect.cluster.tail import tail_since
-from raft_dissect.cluster.thresholds import UNANSWERED_NS
+from raft_dissect.cluster.timing import timing
 from raft_dissect.values import (
     Diagnostic,
     HostNotice,
@@ -56,8 +56,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from raft_dissect.cluster.facts import LeaderUnknownCause, PathFact, ServerName
+    from raft_dissect.cluster.leadership.timeouts import ElectionTimeout
     from raft_dissect.cluster.servers.registry import Server
     from raft_dissect.cluster.state.server_states import ClusterState
+    from raft_dissect.cluster.timing import Timing
     from raft_dissect.cluster.tracking import Hook, Tracker
     from raft_dissect.values import Event, Stream, StreamEnd
     from raft_dissect.values.batches import MessageBatch
@@ -159,7 +161,9 @@ class Analysis:
         self._steady.flush()
         in_force = [fact for fact in self.membership.history.facts(now_ns) if fact.committed is not False]
         configuration = in_force[-1] if in_force else None
-        return self._present.state(self.replication.progresses(), configuration, now_ns)
+        return self._present.state(
+            self.replication.progresses(), configuration, now_ns, timing(self._timeout().seconds)
+        )
 
     def forget(self, before_ns: int) -> None:
         """Drop the history before `before_ns` (nanoseconds since the epoch), to bound memory."""
@@ -257,6 +261,7 @@ class Analysis:
         end = Place(end_ns, 0)
         awaited_ns = None if since_ns is None else since_ns - _AWAITED_NS
         leader_terms = self.leaders.leader_terms(since_ns)
+        timeout = self._timeout()
         unseen = self.leaders.unseen(self.replication.unrequested(since_ns))
         leaderships = self.leaders.leaderships(leader_terms, unseen, end, since_ns)
         paths = self.paths.facts(end, since_ns, timed=counted)
@@ -270,8 +275,6 @@ class Analysis:
         unreached = self.paths.history.reattributed(self.reach.facts(self.paths.history.name_at))
         unproven = [failure for failure in unreached if failure.kind in _NO_ANSWER] if self.paths.are_one_way else []
         is_led = bool(leaderships) and leaderships[-1].ended_by == "capture_end"
-        is_dqlite = runs_dqlite(self.servers.all(), {server.family for server in servers})
-        timeout = election_timeout(pace_of(progresses), self.elections.waits, is_dqlite=is_dqlite)
         unread = [*self.unread.facts(end_ns)]
         visibility = Visibility(servers, traffic, elections, unseen, paths, timeout.seconds, leaderships, unread)
         until = None if is_led else end
@@ -306,25 +309,32 @@ class Analysis:
             two_hosts=self.duplicates.facts() if counted else (),
             address_changes=self.membership.history.address_changes(),
         )
-        evidence = self.evidence(end_ns)
+        evidence = self._evidence(end_ns, facts.timing)
         if counted:
             facts = with_writes(facts, evidence, progresses)
         return concluded(facts, evidence, gaps[-1][0] if gaps else None, since_ns)
 
     def evidence(self, end_ns: int) -> Evidence:
         """Return the observations of this cluster up to the given time, in nanoseconds since the epoch."""
-        return Evidence(
-            self.paths.observations, self.paths.topology(), Place(end_ns, 0), partial(self._is_bulk, end_ns)
-        )
+        return self._evidence(end_ns, timing(self._timeout().seconds))
 
-    def _is_bulk(self, end_ns: int, sender: ServerName, receiver: ServerName) -> bool:
+    def _evidence(self, end_ns: int, timers: Timing) -> Evidence:
+        is_bulk = partial(self._is_bulk, end_ns, timers.following_ns)
+        return Evidence(self.paths.observations, self.paths.topology(), Place(end_ns, 0), timers, is_bulk)
+
+    def _timeout(self) -> ElectionTimeout:
+        servers = self.servers.all()
+        is_dqlite = runs_dqlite(servers, {server.family for server in servers})
+        return election_timeout(pace_of(self.replication.progresses()), self.elections.waits, is_dqlite=is_dqlite)
+
+    def _is_bulk(self, end_ns: int, due_ns: int, sender: ServerName, receiver: ServerName) -> bool:
         """Whether a leader is sending a long message to a follower, or waiting for a snapshot to be installed."""
         links = [link for link in self.paths.topology().links[sender] if link[:2] == (sender, receiver)]
         # In a file, the observations can be ahead of the messages that were fed.
         sent = (found.sent.timeline().last_until(end_ns) for link in links for found in link.connections.open)
         sent_ns = max((place.time_ns for place in sent if place is not None), default=0)
         return any(
-            progress.pending or sent_ns - progress.last_ns > UNANSWERED_NS
+            progress.pending or sent_ns - progress.last_ns > due_ns
             for progress in self.replication.progresses()
             if (progress.leader.name, progress.follower.name) == (sender, receiver)
         )

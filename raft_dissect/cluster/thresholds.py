@@ -26,6 +26,8 @@ HANDSHAKE_NS = 5 * SECOND_NS
 """If a TLS handshake gets no response for this long, CPU contention is not the explanation."""
 GONE_NS = 2 * SECOND_NS
 """Linux has retransmitted three times after this long, so a host that acknowledged nothing is unreachable."""
+RETRY_NS = 7 * SECOND_NS
+"""Linux has retransmitted five times after this long, so a fault or a recovery has left a trace by then."""
 BLOCKED_NS = 3 * SECOND_NS
 """Linux has retransmitted four times after this long, so a link that delivered nothing is blocked."""
 CAMPAIGN_NS = 7 * SECOND_NS

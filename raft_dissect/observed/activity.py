@@ -42,6 +42,14 @@ class Timeline:
         for number in range(0, len(edges), 2):
             self.add(edges[number], edges[number + 1], join_ns)
 
+    def joined(self, pause_ns: int) -> Timeline:
+        """Return the timeline without the pauses of at most `pause_ns`."""
+        if pause_ns <= PAUSE_NS:
+            return self
+        joined = Timeline()
+        joined.update(self, pause_ns)
+        return joined
+
     def intervals(self, since_ns: int = 0) -> list[tuple[Place, Place]]:
         """Return the intervals that end at or after `since_ns`."""
         start = bisect_left(self.edges, (since_ns,)) // 2 * 2

@@ -99,9 +99,9 @@ def test_first_line_agrees_with_health_when_the_port_confirms_a_cluster() -> Non
     assert run("report", *arguments).out.startswith("No leader")
 
 
-def test_leaders_are_listed_although_the_traffic_is_too_busy_for_heartbeats() -> None:
+def test_leaders_are_listed_although_writes_leave_few_heartbeats() -> None:
     """10.77.0.3 stops, and hands its leadership to 10.77.0.1."""
     (capture,) = (TEST_DATA / "drills").glob("1629-*/at2.wire.pcap.gz")
     table = run("report", str(capture)).out.partition("Encrypted traffic: leaders (estimated)\n")[2].splitlines()
     assert [row.split()[0] for row in table[:3]] == ["leader", "10.77.0.3", "10.77.0.1"]
-    assert "heartbeat interval: unknown" in table[3]
+    assert "heartbeat interval: ~50" in table[3]  # dqlite's default is 500 ms

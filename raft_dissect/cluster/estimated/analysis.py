@@ -12,6 +12,7 @@ from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, RaftLink,
 from raft_dissect.cluster.servers.directory import Binding, Directory, hosts_of
 from raft_dissect.cluster.state.conclusions import concluded
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+from raft_dissect.cluster.timing import Timing, timing
 from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.tls.estimates.estimates import heartbeat, leaders
 from raft_dissect.util.addresses import split
@@ -41,6 +42,8 @@ class EstimatedAnalysis:
         self._links: list[EncryptedLink] = []
         self._transfers: list[Backlog] = []
         self._is_confirmed = False
+        self._interval_ns: int | None = None
+        self._timeout_seconds = DQLITE
 
     def update(
         self,
@@ -55,6 +58,8 @@ class EstimatedAnalysis:
         self.hosts, self.ports, self._is_confirmed = hosts, ports, is_confirmed
         links = () if traffic is None else traffic.attributed()
         self._links = [link for link in links if link.sender in hosts and link.receiver.port in ports]
+        self._interval_ns, _ = heartbeat(self._links)
+        self._timeout_seconds = DQLITE if self._interval_ns is None else from_heartbeat(self._interval_ns / 1e9).seconds
         self.hosts |= {link.receiver.host for link in self._links}
         self.hosts -= {link.sender for link in self._links if link.candidates}
         # Where a leader has enough followers, an upload to yet another host is more likely an image than a snapshot.
@@ -71,14 +76,17 @@ class EstimatedAnalysis:
         bindings += [Binding(link.sender, link.source, "sends_from") for link in self._links if not link.candidates]
         links = (RaftLink(link.sender, link.receiver.host, link.connections) for link in self._links)
         return Evidence(
-            self._observations, topology(links, Directory(self.hosts, bindings)), Place(end_ns, 0), self._is_bulk
+            self._observations,
+            topology(links, Directory(self.hosts, bindings)),
+            Place(end_ns, 0),
+            self._timing,
+            self._is_bulk,
         )
 
     def facts(self, end_ns: int, *, since_ns: int | None = None) -> ClusterFacts:
         """Return the facts at `end_ns`. With `since_ns`, faults that ended long before that time may be omitted."""
         evidence = self.evidence(end_ns)
-        interval_ns, _ = heartbeat(self._links)
-        leaderships = self._prolonged(tuple(self._leaderships(interval_ns, end_ns)), evidence.end)
+        leaderships = self._prolonged(tuple(self._leaderships(end_ns)), evidence.end)
         gaps = list(_gaps(leaderships, Place(self._observations.first_ns, 0), evidence.end))
         certain = [gap for gap in gaps if self._is_certain(gap, leaderships, evidence)]
         facts = ClusterFacts(
@@ -90,11 +98,15 @@ class EstimatedAnalysis:
             unreached=self._clusters.reach.facts(self._name_at),
             backlogs=tuple(self._backlogs(leaderships, evidence)),
             end=evidence.end,
-            election_timeout_seconds=DQLITE if interval_ns is None else from_heartbeat(interval_ns / 1e9).seconds,
+            election_timeout_seconds=self._timeout_seconds,
             estimated=True,
             confirmed=self._is_confirmed,
         )
         return concluded(facts, evidence, gaps[-1] if gaps else None, since_ns)
+
+    @property
+    def _timing(self) -> Timing:
+        return timing(self._timeout_seconds)
 
     def _address(self, host: str) -> str:
         listening = (link.receiver for link in self._links if link.receiver.host == host)
@@ -117,11 +129,11 @@ class EstimatedAnalysis:
 
     def _is_bulk(self, sender: ServerName, receiver: ServerName) -> bool:
         links = (link for link in self._links if (link.sender, link.receiver.host) == (sender, receiver))
-        return any(link.last.time_ns - link.last_turn_ns > thresholds.UNANSWERED_NS for link in links)
+        return any(link.last.time_ns - link.last_turn_ns > self._timing.following_ns for link in links)
 
-    def _leaderships(self, interval_ns: int | None, end_ns: int) -> Iterator[Leadership]:
-        for leader in leaders(self._links, interval_ns) if self._is_confirmed else ():
-            is_current = end_ns - leader.last.time_ns <= thresholds.FOLLOWING_NS
+    def _leaderships(self, end_ns: int) -> Iterator[Leadership]:
+        for leader in leaders(self._links, self._interval_ns) if self._is_confirmed else ():
+            is_current = end_ns - leader.last.time_ns <= self._timing.following_ns
             yield Leadership(
                 0, leader.leader.host, leader.first, leader.last, "capture_end" if is_current else "unknown"
             )
@@ -161,17 +173,19 @@ class EstimatedAnalysis:
         """
         links = [link for link in self._links if link.sender == host]
         shared = [link for link in self._links if host in link.candidates]
-        recently_ns = evidence.end.time_ns - thresholds.FOLLOWING_NS
+        recently_ns = evidence.end.time_ns - self._timing.following_ns
         in_use = sum(connection.sent.last_ns >= recently_ns for link in shared for connection in link.connections.open)
         if in_use >= len({candidate for link in shared for candidate in link.candidates}):
             links += shared
-        return LifeSigns((link.responses.timeline() for link in links), evidence.end.time_ns)
+        return LifeSigns(
+            (link.responses.timeline().joined(self._timing.pause_ns) for link in links), evidence.end.time_ns
+        )
 
     def _backlogs(self, leaderships: Sequence[Leadership], evidence: Evidence) -> Iterator[Backlog]:
         end_ns = evidence.end.time_ns
         for leader in (found.leader for found in leaderships if found.ended_by == "capture_end"):
             links = [link for link in self._links if link.sender == leader]
-            recently_ns = end_ns - thresholds.FOLLOWING_NS
+            recently_ns = end_ns - self._timing.following_ns
             responding = [
                 link for link in links if self._responses(link.receiver.host, evidence).first_from(recently_ns)
             ]
@@ -191,7 +205,7 @@ class EstimatedAnalysis:
         if gap.ended_by == "elected":
             return True
         leader = next(found.leader for found in leaderships if found.first == gap.last)
-        inside = gap.first.time_ns + PAUSE_NS, gap.last.time_ns - thresholds.IN_FLIGHT_NS
+        inside = gap.first.time_ns + self._timing.pause_ns, gap.last.time_ns - thresholds.IN_FLIGHT_NS
         followers = sum(link.sender == leader for link in self._links)
         return followers > 1 and evidence.packets_of_others(()).within(*inside) is not None
 
@@ -206,7 +220,7 @@ class EstimatedAnalysis:
                 for gap in responses.gaps(run.first.time_ns, run.last.time_ns) if run.turns >= _MIN_REQUESTS else ():
                     since_ns = max(run.first, gap.since or run.first).time_ns
                     sent_ns = min(run.last, gap.until or run.last).time_ns
-                    if sent_ns - since_ns >= thresholds.HUNG_NS and not is_bulk:
+                    if sent_ns - since_ns >= self._timing.hung_ns and not is_bulk:
                         seconds = ((gap.until or run.last).time_ns - since_ns) / 1e9
                         shown = Place(since_ns, (gap.since or run.first).frame, run.first.file)
                         yield Silence(follower, link.sender, 0, seconds, shown, gap.until)

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ServerName
     from raft_dissect.cluster.servers.directory import Directory
+    from raft_dissect.cluster.timing import Timing
     from raft_dissect.observed.activity import Timeline
     from raft_dissect.observed.client_activity import ServerActivity
     from raft_dissect.observed.hardware import Claim
@@ -146,12 +147,14 @@ class Evidence:
         observations: Observations,
         where: Topology,
         end: Place,
+        timing: Timing,
         is_bulk: Callable[[ServerName, ServerName], bool],
     ) -> None:
         """`is_bulk(sender, receiver)` is true while a long message is in transit, so that no response is due yet."""
         self._observations = observations
         self._links, self.directory = where
         self.end = end
+        self.timing = timing
         self.is_bulk = is_bulk
         self.sees_tcp = observations.sees_tcp
         self.sees_tls_hellos = observations.sees_tls_hellos
@@ -183,12 +186,12 @@ class Evidence:
         """Return the times at which a server sent Raft traffic, optionally only to one receiver."""
         if (name, receiver) not in self._raft_from:
             links = (link for link in self.links(name) if link.sender == name and receiver in (None, link.receiver))
-            self._raft_from[name, receiver] = self._signs((link.connections for link in links), "sent")
+            self._raft_from[name, receiver] = self._raft(links)
         return self._raft_from[name, receiver]
 
     def raft_to(self, name: ServerName) -> LifeSigns:
         """Return the times at which Raft traffic was sent to a server."""
-        return self._signs((link.connections for link in self.links(name) if link.receiver == name), "sent")
+        return self._raft(link for link in self.links(name) if link.receiver == name)
 
     def at_port(self, name: ServerName, evidence_kind: EvidenceKind, client: ServerName | None = None) -> LifeSigns:
         """Return the times at which connections to a server's port showed activity of the kind `evidence_kind`.
@@ -360,6 +363,11 @@ class Evidence:
         }
         routes = (clients[host] for listener, clients in ours.items() for host in (ours.keys() & clients) - {listener})
         return self._signs(routes, "refused").last_until(self.end.time_ns) is not None
+
+    def _raft(self, links: Iterable[RaftLink]) -> LifeSigns:
+        """Return the times at which links were in use, which includes the pauses between heartbeats."""
+        timelines = (timeline for link in links for timeline in link.connections.timelines("sent"))
+        return LifeSigns((timeline.joined(self.timing.pause_ns) for timeline in timelines), self.end.time_ns)
 
     def _of_hosts(self, hosts: Iterable[str]) -> LifeSigns:
         known = self._observations.hosts

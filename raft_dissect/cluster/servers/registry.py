@@ -140,7 +140,7 @@ class Server:
             self.name,
             tuple(self.addresses) or (self.host,),
             tuple(self.roles),
-            self._family(),
+            self.family,
             _releases(self.labels),
             self.first_seen,
             self.last_seen,
@@ -149,7 +149,9 @@ class Server:
             self.sending_host,
         )
 
-    def _family(self) -> Literal["canonical", "cowsql", "dqlite", "unknown"]:
+    @property
+    def family(self) -> Literal["canonical", "cowsql", "dqlite", "unknown"]:
+        """The Raft implementation, inferred from the wire format."""
         is_cowsql = _are_cowsql(self.labels)
         if is_cowsql is None:
             return "unknown"

@@ -32,13 +32,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.links import Outage
 
-_LEAST_NS = {
-    "down": 0,
-    "gone": thresholds.GONE_NS,
-    "cut_off": thresholds.GONE_NS,
-    "hung": thresholds.HUNG_NS,
-    "unresponsive": thresholds.HUNG_NS,
-}
+_LEAST_NS = {"down": 0, "gone": thresholds.GONE_NS, "cut_off": thresholds.GONE_NS}
 
 
 def absences(facts: ClusterFacts, outages: Sequence[Outage], evidence: Evidence, since_ns: int) -> tuple[Absence, ...]:
@@ -79,9 +73,11 @@ def _until_ns(absence: Absence) -> int:
 
 
 def _is_long_enough(absence: Absence, facts: ClusterFacts, end: Place) -> bool:
-    least_ns = max(_LEAST_NS[absence.kind], thresholds.JUST_NOW_NS if absence.ended is None else 0)
+    least_ns = max(
+        _LEAST_NS.get(absence.kind, facts.timing.hung_ns), thresholds.JUST_NOW_NS if absence.ended is None else 0
+    )
     if is_hang_of_replaced_leader(absence, facts):
-        least_ns = thresholds.UNANSWERED_NS  # with a short election timeout, a short stall costs the leadership
+        least_ns = facts.timing.following_ns  # with a short election timeout, a short stall costs the leadership
     is_certain = absence.evidence == "exited"
     return is_certain or (absence.ended or end).time_ns - absence.begun.time_ns >= least_ns
 
@@ -106,14 +102,14 @@ def _gone(outage: Outage, evidence: Evidence) -> Iterator[Absence]:
         return
     # A candidate behind a firewall is also silent for seconds. Only the link's recovery distinguishes that from an
     # outage of the server.
-    is_pause = gap.until is not None and gap.until.time_ns - first.time_ns < thresholds.CAMPAIGN_NS
+    is_pause = gap.until is not None and gap.until.time_ns - first.time_ns < evidence.timing.campaign_ns
     # An idle host sends only keep-alives, so a pause counts only if it interrupted Raft traffic.
     if is_pause and (outage.ended is None or not _was_sending(name, gap.since, evidence)):
         return
     is_unknown_host = gap.since is None and not evidence.links(name) and not evidence.is_listed(name)
     if is_unknown_host and all(failure.times == 1 and failure.kind == "unanswered" for failure in outage.failures):
         return
-    just_before = gap.since is not None and first.time_ns - gap.since.time_ns <= thresholds.CAMPAIGN_NS
+    just_before = gap.since is not None and first.time_ns - gap.since.time_ns <= evidence.timing.campaign_ns
     replaced = next((failure.back for failure in outage.failures if failure.back and not failure.ended), None)
     begun = gap.since if gap.since is not None and just_before else first
     yield Absence(name, "gone", first, begun, gap.until or replaced, outage.ended, "unacknowledged")
@@ -121,14 +117,14 @@ def _gone(outage: Outage, evidence: Evidence) -> Iterator[Absence]:
 
 def _was_sending(name: ServerName, until: Place | None, evidence: Evidence) -> bool:
     last = until and evidence.raft_from(name).last_until(until.time_ns)
-    return until is not None and last is not None and until.time_ns - last.time_ns <= thresholds.FOLLOWING_NS
+    return until is not None and last is not None and until.time_ns - last.time_ns <= evidence.timing.following_ns
 
 
 def _is_explained(absence: Absence, outages: Iterable[Outage], evidence: Evidence) -> bool:
     """Whether requests or responses were being lost, so that the silence is no evidence about the process."""
     if absence.kind != "hung" and not (absence.kind == "unresponsive" and evidence.sees_tcp):
         return False
-    first_ns, last_ns = absence.begun.time_ns, absence.begun.time_ns + thresholds.CAMPAIGN_NS
+    first_ns, last_ns = absence.begun.time_ns, absence.begun.time_ns + evidence.timing.campaign_ns
     return any(outage.overlaps(first_ns, min(last_ns, _until_ns(absence))) and outage.is_up for outage in outages)
 
 
@@ -163,7 +159,7 @@ def _is_reached(name: ServerName, fault: LinkFault, facts: ClusterFacts, evidenc
         return False
     is_lost = any({failure.sender, failure.receiver} == {name, leader.leader} for failure in facts.unreached)
     since_ns = leader.first.time_ns
-    heartbeats = evidence.raft_from(leader.leader, name).sustained_from(since_ns, thresholds.CAMPAIGN_NS)
+    heartbeats = evidence.raft_from(leader.leader, name).sustained_from(since_ns, thresholds.RETRY_NS)
     is_silent = evidence.raft_from(name).first_from(since_ns) is None
     return heartbeats is not None and is_silent and not is_lost
 
@@ -193,7 +189,7 @@ def _is_alone(name: ServerName, concurrent: Sequence[LinkFault], evidence: Evide
     """Whether a server exchanged no traffic with any other member after its links failed."""
     own = [fault for fault in concurrent if name in (fault.sender, fault.receiver)]
     first_ns = max(fault.place for fault in own).time_ns + thresholds.TOGETHER_NS
-    last_ns = min(fault.ended or evidence.end for fault in own).time_ns - thresholds.CAMPAIGN_NS * any(
+    last_ns = min(fault.ended or evidence.end for fault in own).time_ns - thresholds.RETRY_NS * any(
         f.ended for f in own
     )
     others = {end for contact in evidence.contacts if name in contact[:2] for end in contact[:2]} - _peers(name, own)
@@ -210,7 +206,7 @@ def _without_leader(
     """Return the endpoint of a blocked link that lost its leader or its leadership; None if that is unknown."""
     ends, until = {fault.sender, fault.receiver}, fault.ended or evidence.end
     before, after = _leader_until(facts, fault.place), _leader_until(facts, until)
-    leads = after is not None and until.time_ns - after.last.time_ns <= thresholds.FOLLOWING_NS
+    leads = after is not None and until.time_ns - after.last.time_ns <= evidence.timing.following_ns
     if after is not None and leads and after.leader in ends:
         # A leader that has lost all its followers keeps sending until it steps down, after two election timeouts.
         others = {link.sender for link in evidence.links(after.leader)} - ends
@@ -269,7 +265,7 @@ def _outside(absence: Absence, others: Iterable[Absence]) -> Iterator[Absence]:
             break
         if _until_ns(other) < begun.time_ns:
             continue
-        if other.begun.time_ns - begun.time_ns >= thresholds.CAMPAIGN_NS and absence.kind != "unresponsive":
+        if other.begun.time_ns - begun.time_ns >= thresholds.RETRY_NS and absence.kind != "unresponsive":
             yield absence._replace(begun=begun, ended=other.begun)
         # After its return a server is silent until TCP retransmits, which is part of the same outage.
         is_ongoing = absence.kind == "cut_off" and absence.evidence != "campaign"
@@ -285,7 +281,7 @@ def _without_the_observer(found: list[Absence], outages: Sequence[Outage], evide
         if absence.kind == "gone":
             senders = {outage.sender for outage in outages if outage.receiver == absence.server}
             witnesses = evidence.packets_of_others({absence.server, *senders})
-            inside = absence.begun.time_ns + thresholds.GONE_NS, _until_ns(absence) - thresholds.CAMPAIGN_NS
+            inside = absence.begun.time_ns + thresholds.GONE_NS, _until_ns(absence) - thresholds.RETRY_NS
             if len(senders) == 1 and witnesses.within(*inside) is None:
                 unwitnessed.append(absence)
     doubtful = {

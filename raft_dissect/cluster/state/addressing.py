@@ -90,10 +90,10 @@ def _changes(claims: Sequence[Claim]) -> list[Claim]:
 def _broke_connections(name: ServerName, change: Place, failures: Sequence[Unreached], evidence: Evidence) -> bool:
     """Whether a server worked until a MAC address change, and its connections failed right afterwards."""
     time_ns = change.time_ns
-    is_sudden = any(0 <= failure.place.time_ns - time_ns <= thresholds.CAMPAIGN_NS for failure in failures)
+    is_sudden = any(0 <= failure.place.time_ns - time_ns <= thresholds.RETRY_NS for failure in failures)
     closed = (end for link in evidence.links(name) for end in link.connections.ended(time_ns))
-    has_exited = any(0 <= time_ns - end.place.time_ns <= thresholds.FOLLOWING_NS for end in closed)
-    was_working = evidence.raft_from(name).within(time_ns - thresholds.FOLLOWING_NS, time_ns) is not None
+    has_exited = any(0 <= time_ns - end.place.time_ns <= evidence.timing.following_ns for end in closed)
+    was_working = evidence.raft_from(name).within(time_ns - evidence.timing.following_ns, time_ns) is not None
     return is_sudden and was_working and not has_exited
 
 
@@ -125,14 +125,14 @@ def closed_ports(facts: ClusterFacts, evidence: Evidence) -> Iterator[ClosedPort
     for name in dict.fromkeys(failure.receiver for failure in facts.unreached if failure.kind == "refused"):
         refused, sending = evidence.at_port(name, "refused"), evidence.raft_from(name)
         last, last_sent = refused.last_until(end_ns), sending.last_until(end_ns)
-        if last is None or last_sent is None or end_ns - last_sent.time_ns > thresholds.FOLLOWING_NS:
+        if last is None or last_sent is None or end_ns - last_sent.time_ns > evidence.timing.following_ns:
             continue
         accepted = evidence.at_port(name, "accepted").last_until(end_ns)
         first = refused.first_from(evidence.since_ns if accepted is None else accepted.time_ns)
         if first is None or last.time_ns - first.time_ns < thresholds.BLOCKED_NS:
             continue
         # The server's first and last messages in the capture may fall just inside the period of refusals.
-        inside = first.time_ns + thresholds.TOGETHER_NS, last.time_ns - thresholds.FOLLOWING_NS
+        inside = first.time_ns + thresholds.TOGETHER_NS, last.time_ns - evidence.timing.following_ns
         if next(evidence.process(name).gaps(*inside), None) is None:
             yield ClosedPort(name, first, last)
 

@@ -35,7 +35,7 @@ def campaigning(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> It
         return  # heartbeats wait behind a long transfer
     if _is_member(name, facts) and not is_ignored(name, leader.leader, first, facts, evidence):
         # TCP keeps sending only while data is acknowledged. The heartbeats then merely wait behind that data.
-        is_delivered = heartbeats.sustained_from(first.time_ns, thresholds.FOLLOWING_NS) is not None
+        is_delivered = heartbeats.sustained_from(first.time_ns, evidence.timing.following_ns) is not None
         kind: AbsenceKind = "cut_off" if evidence.sees_tcp and not is_delivered else "unresponsive"
         yield Absence(name, kind, first, first, None, evidence="campaign")
 
@@ -47,16 +47,16 @@ def is_ignored(name: ServerName, leader: ServerName, asked: Place, facts: Cluste
     # A server in a restart loop asks for votes at each start, and is gone again before it gets many heartbeats.
     has_failed |= any(end.place > asked for link in evidence.links(name) for end in link.connections.ended(asked_ns))
     is_answered = sent.within(asked_ns, asked_ns + thresholds.TOGETHER_NS) is not None
-    if has_failed or not is_answered or sent.sustained_from(asked_ns, thresholds.FOLLOWING_NS):
+    if has_failed or not is_answered or sent.sustained_from(asked_ns, evidence.timing.following_ns):
         return False
-    return evidence.raft_from(leader).sustained_from(asked_ns, thresholds.FOLLOWING_NS) is not None
+    return evidence.raft_from(leader).sustained_from(asked_ns, evidence.timing.following_ns) is not None
 
 
 def _latest_rounds(name: ServerName, leader: Leadership, facts: ClusterFacts) -> list[Place]:
     """Return a server's latest unbroken series of vote requests against a leader, oldest first."""
     rounds: list[Place] = []
     for election in reversed(facts.elections):
-        is_earlier_series = rounds and rounds[-1].time_ns - election.place.time_ns > thresholds.CAMPAIGN_NS
+        is_earlier_series = rounds and rounds[-1].time_ns - election.place.time_ns > facts.timing.campaign_ns
         if election.place < leader.first or is_earlier_series:
             break
         if election.candidate == name and election.term > leader.term:
@@ -68,9 +68,9 @@ def _is_ongoing(name: ServerName, first: Place, last: Place, evidence: Evidence)
     """Whether a series of vote requests lasts until the end of the capture, with no other traffic from the server."""
     end_ns, sent = evidence.end.time_ns, evidence.raft_from(name)
     # A process that wakes up asks for votes just before it responds again.
-    if end_ns - last.time_ns > thresholds.CAMPAIGN_NS or end_ns - first.time_ns < thresholds.HUNG_NS:
+    if end_ns - last.time_ns > evidence.timing.campaign_ns or end_ns - first.time_ns < evidence.timing.hung_ns:
         return False
-    was_following = sent.sustained_from(last.time_ns - thresholds.HUNG_NS, thresholds.HUNG_NS) is not None
+    was_following = sent.sustained_from(last.time_ns - evidence.timing.hung_ns, evidence.timing.hung_ns) is not None
     return not was_following and sent.first_from(last.time_ns + thresholds.TOGETHER_NS) is None
 
 
@@ -79,13 +79,13 @@ def _has_taken_part(name: ServerName, until: Place, facts: ClusterFacts, evidenc
     is_listed = facts.configuration is not None or evidence.is_listed(name)
     has_led = any(leadership.leader == name for leadership in facts.leaders)
     is_asked = any(name in election.requests for election in facts.elections)
-    following = evidence.raft_from(name).sustained_from(evidence.since_ns, thresholds.FOLLOWING_NS)
+    following = evidence.raft_from(name).sustained_from(evidence.since_ns, evidence.timing.following_ns)
     return is_listed or has_led or is_asked or (following is not None and following < until)
 
 
 def _installs_snapshots(name: ServerName, around: Place, facts: ClusterFacts) -> bool:
     answers = (sent.answered for sent in facts.snapshots if sent.follower == name and sent.answered)
-    return any(place.time_ns >= around.time_ns - thresholds.CAMPAIGN_NS for place in answers)
+    return any(place.time_ns >= around.time_ns - facts.timing.campaign_ns for place in answers)
 
 
 def _is_member(name: ServerName, facts: ClusterFacts) -> bool:

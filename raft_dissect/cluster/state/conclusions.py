@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, Leaderless, LinkFault, Silence, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.links import Outage
+    from raft_dissect.cluster.timing import Timing
 
 
 def concluded(
@@ -41,7 +42,7 @@ def concluded(
     current = facts._replace(unreached=tuple(failures))
     losses = [loss for loss in lossy_links(evidence) if not _is_overflow(loss, facts)]
     failed = outages(current.unreached, evidence)
-    silences = tuple(silence for silence in facts.silences if not _responses_are_stuck(silence, failed))
+    silences = tuple(silence for silence in facts.silences if not _responses_are_stuck(silence, failed, facts.timing))
     faults = (*losses, *blocked_links(current, failed, losses, evidence), *silent_links(current, evidence))
     faults = with_forgotten(faults, current.unreached, evidence)
     if evidence.has_drops:
@@ -83,12 +84,12 @@ def _is_overflow(loss: LinkFault, facts: ClusterFacts) -> bool:
     return (loss.loss_rate or 0) > 1 / 2 and is_congested(facts, loss.sender, loss.receiver, loss.place)
 
 
-def _responses_are_stuck(silence: Silence, failed: Sequence[Outage]) -> bool:
+def _responses_are_stuck(silence: Silence, failed: Sequence[Outage], timing: Timing) -> bool:
     """Whether a silent follower did respond, but TCP could not deliver the responses to the leader."""
     link, shown_ns = (silence.follower, silence.leader), silence.place.time_ns
     if silence.ended is not None:  # if the requests were delayed too, the silence is visible only once it ends
-        shown_ns = min(shown_ns, silence.ended.time_ns - round(silence.seconds * 1e9) + thresholds.CAMPAIGN_NS)
-    first_ns = shown_ns - thresholds.HUNG_NS
+        shown_ns = min(shown_ns, silence.ended.time_ns - round(silence.seconds * 1e9) + thresholds.RETRY_NS)
+    first_ns = shown_ns - timing.hung_ns
     return any(
         outage[:2] == link and outage.overlaps(first_ns, shown_ns) and _is_first(outage, failed) for outage in failed
     )

@@ -70,6 +70,7 @@ def _exits(name: ServerName, evidence: Evidence) -> Iterator[Absence]:
 class _Server:
     def __init__(self, facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> None:
         self._facts, self._name, self._evidence = facts, name, evidence
+        self._timing = evidence.timing
         self._ends = sorted(
             (end.place, str(peer), end.by_client == (link.sender == name))
             for link in evidence.links(name)
@@ -116,7 +117,7 @@ class _Server:
 
     def _unwatched(self, refusal: Place, ended: Place | None) -> Place | None:
         """Return the last refused connection, if the capture would not show a restart soon after it; otherwise None."""
-        if (ended or self._evidence.end).time_ns - refusal.time_ns <= thresholds.RECONNECT_NS:
+        if (ended or self._evidence.end).time_ns - refusal.time_ns <= self._timing.reconnect_ns:
             return None
         # Recovery would be visible on an interface, which shows any client's next connection, or at the leader, which
         # keeps reconnecting.
@@ -170,11 +171,11 @@ class _Server:
 
     def _last_disconnection(self, gap: SilentPeriod, refusal: Place) -> Place | None:
         """Return the packet at which the server lost the connections that it had before it refused a new one."""
-        earliest_ns = refusal.time_ns - thresholds.RECONNECT_NS
+        earliest_ns = refusal.time_ns - self._timing.reconnect_ns
         if gap.since is not None:
             earliest_ns = max(earliest_ns, gap.since.time_ns - thresholds.TOGETHER_NS)
         ends = self._between(earliest_ns, refusal.time_ns)
-        soon_ns = refusal.time_ns - thresholds.UNANSWERED_NS
+        soon_ns = refusal.time_ns - self._timing.following_ns
         ended = [
             place
             for place, peer, is_own in ends
@@ -218,7 +219,7 @@ class _Server:
         """Whether this server's exit closed the connections, rather than a peer's exit or a timeout."""
         first = ends[0][0]
         last_sent = self._raft.last_until(first.time_ns)
-        was_active = last_sent is not None and first.time_ns - last_sent.time_ns <= thresholds.FOLLOWING_NS
+        was_active = last_sent is not None and first.time_ns - last_sent.time_ns <= self._timing.following_ns
         if len(ends) < 2 or not (was_active or self._has_just_handed_over(first)):
             return False
         lost = (failure for failure in self._facts.unreached if failure.kind == "unacknowledged" and not failure.ended)
@@ -235,12 +236,12 @@ class _Server:
 
     def _has_just_handed_over(self, place: Place) -> bool:
         """Whether the server was recently replaced as leader faster than an election timeout, as in a clean stop."""
-        leaders, since_ns = self._facts.leaders, place.time_ns - thresholds.RECONNECT_NS
+        leaders, since_ns = self._facts.leaders, place.time_ns - self._timing.reconnect_ns
         number = bisect_left(leaders, place, key=lambda leadership: leadership.first)
         if number < 2:
             return False
         former, successor = leaders[number - 2 : number]
-        is_prompt = successor.first.time_ns - former.last.time_ns <= thresholds.FOLLOWING_NS
+        is_prompt = successor.first.time_ns - former.last.time_ns <= self._timing.following_ns
         return former.leader == self._name != successor.leader and former.last.time_ns >= since_ns and is_prompt
 
     def _left_its_leader(self, begun: Place, gap: SilentPeriod) -> bool:
@@ -269,7 +270,7 @@ class _Server:
 
     def _has_open_connection(self, place: Place, gap: SilentPeriod) -> bool:
         """Whether a Raft connection that the server had just used stayed open when the others ended."""
-        recent_ns = place.time_ns - thresholds.FOLLOWING_NS
+        recent_ns = place.time_ns - self._timing.following_ns
         return any(
             connection.end is None and recent_ns <= connection.sent.last_ns <= (gap.until or place).time_ns - 1
             for link in self._evidence.links(self._name)

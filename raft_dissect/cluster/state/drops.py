@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import LeaderUnknown
 from raft_dissect.values import Place
 
@@ -64,7 +63,7 @@ def observed_absences(absences: Iterable[Absence], evidence: Evidence) -> Iterat
 def is_blind(evidence: Evidence) -> bool:
     """Whether the capture dropped packets in its last seconds, so that it cannot show the present state."""
     end_ns = evidence.end.time_ns
-    return evidence.has_drops and evidence.drops.within(end_ns - thresholds.HUNG_NS, end_ns) is not None
+    return evidence.has_drops and evidence.drops.within(end_ns - evidence.timing.hung_ns, end_ns) is not None
 
 
 def observed_backlogs(facts: ClusterFacts, evidence: Evidence) -> Iterator[Backlog]:
@@ -102,5 +101,5 @@ def _observed(first: Place, last: Place, evidence: Evidence) -> tuple[Place, Pla
         (max(gap.since or first, first), min(gap.until or last, last))
         for gap in evidence.drops.gaps(first.time_ns, last.time_ns)
     )
-    long = [(since, until) for since, until in complete if until.time_ns - since.time_ns >= thresholds.HUNG_NS]
+    long = [(since, until) for since, until in complete if until.time_ns - since.time_ns >= evidence.timing.hung_ns]
     return (long[0][0], long[-1][1]) if long else None

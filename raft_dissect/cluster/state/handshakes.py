@@ -108,12 +108,14 @@ def _is_of_members(failure: HandshakeFailure, facts: ClusterFacts, evidence: Evi
 
 
 def _exchange_raft(one: ServerName, other: ServerName, evidence: Evidence) -> bool:
-    recently_ns = evidence.end.time_ns - thresholds.FOLLOWING_NS
+    recently_ns = evidence.end.time_ns - evidence.timing.following_ns
     return all(evidence.raft_from(*ends).first_from(recently_ns) for ends in ((one, other), (other, one)))
 
 
 def _leader(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
-    recent = (found for found in facts.leaders if evidence.end.time_ns - found.last.time_ns <= thresholds.FOLLOWING_NS)
+    recent = (
+        found for found in facts.leaders if evidence.end.time_ns - found.last.time_ns <= evidence.timing.following_ns
+    )
     leadership = max(recent, key=lambda found: (found.term, found.first), default=None)
     return None if leadership is None else leadership.leader
 

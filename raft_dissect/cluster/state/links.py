@@ -152,7 +152,7 @@ def _is_recovery(seen: Place, outage: Outage) -> bool:
 
     Attempts that began before the recovery may still time out after it.
     """
-    was_silent = seen.time_ns - outage.first.time_ns >= thresholds.CAMPAIGN_NS
+    was_silent = seen.time_ns - outage.first.time_ns >= thresholds.RETRY_NS
     return was_silent and outage.ended is not None and outage.ended.time_ns - seen.time_ns <= thresholds.HANDSHAKE_NS
 
 
@@ -218,7 +218,9 @@ def _least_ns(outage: Outage, others: Iterable[Outage]) -> int:
 def _raft_flows(outage: Outage, evidence: Evidence) -> bool:
     """Whether Raft traffic was delivered throughout, so that only other connections failed."""
     sending = evidence.raft_from(outage.sender, outage.receiver)
-    until_ns = min(outage.last.time_ns + _SUSTAINED_NS, evidence.end.time_ns - _SUSTAINED_NS)
+    until_ns = min(
+        outage.last.time_ns + _SUSTAINED_NS, evidence.end.time_ns - max(_SUSTAINED_NS, evidence.timing.pause_ns)
+    )
     return next(sending.gaps(outage.first.time_ns, max(until_ns, outage.first.time_ns)), None) is None
 
 

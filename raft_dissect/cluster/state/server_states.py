@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.replication.commits import LeaderLog
     from raft_dissect.cluster.replication.progress import Progress
     from raft_dissect.cluster.servers.registry import Server
+    from raft_dissect.cluster.timing import Timing
     from raft_dissect.util.percentiles import Histogram
 
 State = Literal["leader", "follower", "candidate", "unknown"]
@@ -65,9 +66,7 @@ class ClusterState(NamedTuple):
 
 
 SILENT_NS = 1_500_000_000
-"""A server's state is unknown after this long without a message. Heartbeats are sent every 100 to 500 ms."""
-_CAMPAIGN_NS = 10_000_000_000
-"""The equivalent of `SILENT_NS` for a candidate, which retries after its election timeout (at most 6 s in dqlite)."""
+"""A server's state is unknown after this long without a message, unless the cluster has slow timers."""
 
 
 class StateReader:
@@ -75,7 +74,7 @@ class StateReader:
         self._trackers = trackers
 
     def state(
-        self, progresses: Iterable[Progress], configuration: ConfigurationFact | None, now_ns: int
+        self, progresses: Iterable[Progress], configuration: ConfigurationFact | None, now_ns: int, timing: Timing
     ) -> ClusterState | None:
         servers = self._trackers.servers.all()
         if not servers:
@@ -85,7 +84,7 @@ class StateReader:
         logs = {progress.log.leader.resolved: progress.log for progress in progresses}
         end = max(((log.term, log.end) for log in logs.values()), default=(0, -1))[1]
         leader_term = self._trackers.leaders.latest()
-        if leader_term is not None and now_ns - leader_term.last_ns > SILENT_NS:
+        if leader_term is not None and now_ns - leader_term.last_ns > max(SILENT_NS, timing.pause_ns):
             leader_term = None
         states = []
         for server in servers:
@@ -93,7 +92,7 @@ class StateReader:
                 state = self._leader(server, leader_term, logs.get(server))
             else:
                 state = self._other(server, end, _latest(server, progresses))
-                state = state._replace(state=self._part(server, state.seen_ns or 0, leader_term, now_ns))
+                state = state._replace(state=self._part(server, state.seen_ns or 0, leader_term, now_ns, timing))
             role = None if server.id is None else roles.get(server.id)
             states.append(state._replace(role=role))
         return ClusterState(
@@ -125,11 +124,16 @@ class StateReader:
             state = state._replace(behind=max(end - state.last_index, 0))
         return state
 
-    def _part(self, server: Server, seen_ns: int, leader_term: LeaderTerm | None, now_ns: int) -> State:
+    def _part(self, server: Server, seen_ns: int, leader_term: LeaderTerm | None, now_ns: int, timing: Timing) -> State:
         """Return the Raft state of a non-leader. An active server that is not a candidate counts as a follower."""
-        if self._asks(server, 0 if leader_term is None else leader_term.term) and now_ns - seen_ns <= _CAMPAIGN_NS:
+        if (
+            self._asks(server, 0 if leader_term is None else leader_term.term)
+            and now_ns - seen_ns <= timing.reconnect_ns
+        ):
             return "candidate"
-        is_sending = server.last_seen is not None and now_ns - server.last_seen.time_ns <= SILENT_NS
+        is_sending = server.last_seen is not None and now_ns - server.last_seen.time_ns <= max(
+            SILENT_NS, timing.pause_ns
+        )
         return "follower" if is_sending and self._trackers.leaders.current(server) is None else "unknown"
 
     def _asks(self, server: Server, term: int) -> bool:

@@ -27,7 +27,7 @@ def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> list[Ab
 class _Server:
     def __init__(self, facts: ClusterFacts, name: ServerName, evidence: Evidence) -> None:
         self._facts, self._name, self._evidence = facts, name, evidence
-        self._end = evidence.end
+        self._end, self._timing = evidence.end, evidence.timing
         self._raft = evidence.raft_from(name)
 
     @cached_property
@@ -46,7 +46,7 @@ class _Server:
         """
         first_ns, last_ns = begun.time_ns + thresholds.TOGETHER_NS // 2, (ended or self._end).time_ns
         # Much later packets show only that the server recovered, whether from a pause or from a network fault.
-        soon_ns = (asked or shown).time_ns + thresholds.CAMPAIGN_NS
+        soon_ns = (asked or shown).time_ns + thresholds.RETRY_NS
         last_sent = self._raft.within(first_ns, min(last_ns - thresholds.TOGETHER_NS, soon_ns))
         last_ns = min(last_ns - thresholds.TOGETHER_NS * (ended is not None), soon_ns)
         kind: AbsenceKind = "unresponsive"
@@ -102,13 +102,15 @@ class _Server:
 
     def may_respond(self, absence: Absence) -> bool:
         """Whether a seemingly silent server kept sending on another connection, which may carry its responses."""
-        unattributed = self._evidence.from_second_addresses().sustained_from(absence.begun.time_ns, thresholds.HUNG_NS)
+        unattributed = self._evidence.from_second_addresses().sustained_from(
+            absence.begun.time_ns, self._timing.hung_ns
+        )
         if unattributed and self._raft.last_until(self._end.time_ns) is None:
             return True
         if absence.kind != "hung" or self._facts.estimated or not self._evidence.sees_tls_hellos:
             return False
         since_ns = absence.begun.time_ns + thresholds.TOGETHER_NS
-        steady = self._evidence.requests_from(self._name).sustained_from(since_ns, thresholds.FOLLOWING_NS // 2)
+        steady = self._evidence.requests_from(self._name).sustained_from(since_ns, self._timing.following_ns // 2)
         return steady is not None and steady.time_ns == since_ns
 
     def as_follower(self) -> Iterator[Absence]:
@@ -122,7 +124,7 @@ class _Server:
             # A follower that was demoted meanwhile gets no heartbeats, so only its clients show its recovery.
             stopped = next(sending.gaps(silence.place.time_ns, self._end.time_ns), None)
             idle_ns = self._end.time_ns if stopped is None or stopped.since is None else stopped.since.time_ns
-            served = self._working.first_from(idle_ns + thresholds.FOLLOWING_NS)
+            served = self._working.first_from(idle_ns + self._timing.following_ns)
             ended = min(filter(None, (silence.ended, served)), default=None)
             yield self._absence(silence.place, begun, ended, asked=begun)
 
@@ -134,7 +136,7 @@ class _Server:
             gap = self._raft.gap_at(first.time_ns) if leader is not None and leader.leader == self._name else None
             if gap is None or self._closed_a_connection(first):
                 continue
-            idle = self._working.gap_at(first.time_ns + thresholds.NEW_REQUEST_NS)
+            idle = self._working.gap_at(first.time_ns + self._timing.new_request_ns)
             asked = self._unanswered(evidence.raft_to(self._name), gap)
             # If the server still serves clients, only a new leader proves that its Raft thread hung, rather than that
             # the link failed.
@@ -150,18 +152,19 @@ class _Server:
     def _unanswered_client(self, idle: SilentPeriod) -> Place | None:
         asked = self._unanswered(self._evidence.at_port(self._name, "sent"), idle)
         until_ns = (idle.until or self._end).time_ns
-        return asked if asked is not None and until_ns - asked.time_ns >= thresholds.UNANSWERED_NS else None
+        return asked if asked is not None and until_ns - asked.time_ns >= self._timing.following_ns else None
 
     def _closed_a_connection(self, last: Place) -> bool:
         """Whether the server closed a Raft connection right after its last message, which a hung process cannot do."""
         return any(
-            end.by_client == (link.sender == self._name) and 0 <= end.place.time_ns - last.time_ns <= thresholds.HUNG_NS
+            end.by_client == (link.sender == self._name)
+            and 0 <= end.place.time_ns - last.time_ns <= self._timing.hung_ns
             for link in self._evidence.links(self._name)
-            for end in link.connections.ended(last.time_ns, last.time_ns + thresholds.HUNG_NS)
+            for end in link.connections.ended(last.time_ns, last.time_ns + self._timing.hung_ns)
         )
 
     def _was_replaced(self, last: Place, idle: SilentPeriod | None) -> bool:
-        is_idle = idle is not None and (idle.until or self._end).time_ns - last.time_ns >= thresholds.CAMPAIGN_NS
+        is_idle = idle is not None and (idle.until or self._end).time_ns - last.time_ns >= self._timing.campaign_ns
         return is_idle or any(gap.first == last and gap.ended_by != "capture_end" for gap in self._facts.leaderless)
 
     def _returned(self, gap: SilentPeriod, idle: SilentPeriod | None) -> Place | None:
@@ -174,21 +177,21 @@ class _Server:
         if gap.since is not None and is_addressed is not None and is_addressed > gap.since and gap.until:
             return gap.until
         return (
-            self._working.first_from((gap.since or self._end).time_ns + thresholds.HUNG_NS)
+            self._working.first_from((gap.since or self._end).time_ns + self._timing.hung_ns)
             if idle is None
             else (idle.until)
         )
 
     def _unanswered(self, requests: LifeSigns, gap: SilentPeriod) -> Place | None:
         """Return the first request in a gap, if the server left it unanswered for too long."""
-        since_ns = self._evidence.since_ns if gap.since is None else gap.since.time_ns + thresholds.NEW_REQUEST_NS
-        wait_ns = thresholds.UNANSWERED_NS if gap.until is None else thresholds.UNANSWERED_NS // 2
+        since_ns = self._evidence.since_ns if gap.since is None else gap.since.time_ns + self._timing.new_request_ns
+        wait_ns = self._timing.following_ns if gap.until is None else self._timing.following_ns // 2
         return requests.within(since_ns, (gap.until or self._end).time_ns - wait_ns)
 
     def at_the_end(self) -> Iterator[Absence]:
         """Yield an absence if the server is silent at the end of the capture, possibly since before its start."""
         last_sent = self._raft.last_until(self._end.time_ns)
-        if last_sent is None or self._end.time_ns - last_sent.time_ns >= thresholds.UNANSWERED_NS:
+        if last_sent is None or self._end.time_ns - last_sent.time_ns >= self._timing.following_ns:
             yield from self._without_raft(last_sent)
         yield from self._full_window()
 
@@ -196,7 +199,7 @@ class _Server:
         """Yield an absence for a server without recent Raft traffic; `last_sent` is its last message."""
         gap = self._working.gap_at(self._end.time_ns)
         assert gap is not None
-        is_idle = gap.since is None or self._end.time_ns - gap.since.time_ns >= thresholds.UNANSWERED_NS
+        is_idle = gap.since is None or self._end.time_ns - gap.since.time_ns >= self._timing.following_ns
         asked, stalled = (self._unanswered_raft(gap), self._unanswered_handshake(gap)) if is_idle else (None, None)
         if asked is not None or stalled is not None:
             shown = min(filter(None, (asked, stalled)))
@@ -216,7 +219,7 @@ class _Server:
         return bool(held) and all(connection.is_acknowledged and not connection.sent.last_ns for connection in held)
 
     def _was_addressed_around(self, place: Place) -> bool:
-        around = place.time_ns - thresholds.FOLLOWING_NS, place.time_ns + thresholds.FOLLOWING_NS
+        around = place.time_ns - self._timing.following_ns, place.time_ns + self._timing.following_ns
         return self._evidence.raft_to(self._name).within(*around) is not None
 
     def _is_led(self, since: Place) -> bool:
@@ -247,7 +250,7 @@ class _Server:
     def _repeated(self, requests: LifeSigns, gap: SilentPeriod) -> Place | None:
         """Return the first unanswered request if another followed. A lone request may have been ignored as stale."""
         first = self._unanswered(requests, gap)
-        return first if first is not None and requests.first_from(first.time_ns + thresholds.NEW_REQUEST_NS) else None
+        return first if first is not None and requests.first_from(first.time_ns + self._timing.new_request_ns) else None
 
     def _response_would_show(self, sender: ServerName) -> bool:
         """Whether a response to `sender` would be in the capture, which may hold only one direction."""
@@ -288,15 +291,15 @@ class _Server:
             or (name == self._facts.vantage and not is_followed)
         ):
             return None
-        for gap in evidence.packets(name).gaps(last_sent.time_ns, last_sent.time_ns + thresholds.HUNG_NS):
+        for gap in evidence.packets(name).gaps(last_sent.time_ns, last_sent.time_ns + self._timing.hung_ns):
             until_ns = (gap.until or self._end).time_ns
             if gap.since is None or until_ns - gap.since.time_ns < thresholds.VANISHED_NS:
                 continue
             ends = (end for link in evidence.links(name) for end in link.connections.ended(last_sent.time_ns))
             after_ns = (end.place.time_ns - last_sent.time_ns for end in ends)
-            was_closed = any(-thresholds.RECONNECT_NS <= time_ns <= thresholds.HUNG_NS for time_ns in after_ns)
+            was_closed = any(-self._timing.reconnect_ns <= time_ns <= self._timing.hung_ns for time_ns in after_ns)
             others = evidence.packets_of_others([name]).within(
-                gap.since.time_ns + thresholds.HUNG_NS, until_ns - thresholds.TOGETHER_NS
+                gap.since.time_ns + self._timing.hung_ns, until_ns - thresholds.TOGETHER_NS
             )
             if (others is not None or is_followed) and not was_closed:
                 return Absence(name, "unresponsive", last_sent, last_sent, gap.until)

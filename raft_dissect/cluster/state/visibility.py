@@ -27,7 +27,7 @@ _PAIR = 2
 """In a cluster of up to this many servers, a capture at any server contains all traffic."""
 
 _LEADER_TRUSTED_NS = 6_000_000_000
-"""How long a voter may still report a leader after its last heartbeat: dqlite's longest election timeout."""
+"""How long a voter may still report a leader after its last heartbeat: dqlite's longest default timeout."""
 _PROMPT_SECONDS = 0.5
 """A running server responds to a vote request within this time."""
 
@@ -66,7 +66,7 @@ class Visibility:
             return "unseen_leader"
         if gap.ended_by == "capture_end" and self._last_leader_refuses(gap):
             return "voter_has_leader"
-        trusted_until_ns = gap.first.time_ns + _LEADER_TRUSTED_NS
+        trusted_until_ns = gap.first.time_ns + max(_LEADER_TRUSTED_NS, 2 * self._timeout_ns)
         if gap.last.time_ns <= trusted_until_ns and not gap.begins and not self._places:
             return None
         inside = between(self._elections, gap.first, gap.last)

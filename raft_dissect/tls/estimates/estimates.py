@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
@@ -14,11 +15,12 @@ from raft_dissect.tls.estimates.facts import (
     SealedPeer,
     SealedSilence,
 )
+from raft_dissect.tls.estimates.links import lower_quartile
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
     from raft_dissect.tls.estimates.links import Burst, EncryptedLink
     from raft_dissect.values import Place
@@ -27,7 +29,7 @@ _MIN_INTERVALS = 10
 _INTERVAL_TOLERANCE = 1.15
 """Intervals within this factor count as equal."""
 _MIN_COVER = 0.4
-"""An interval counts as the heartbeat interval only if it covers at least this fraction of the leader's time."""
+"""An interval counts as the usual one only if it covers at least this fraction of the leader's time."""
 _UNKNOWN_INTERVAL_NS = SECOND_NS // 2
 """dqlite's default heartbeat interval, used if continuous writes leave no heartbeats to measure."""
 _SILENT_INTERVALS = 6
@@ -84,8 +86,20 @@ def _peer(address: Endpoint, links: Sequence[EncryptedLink]) -> SealedPeer:
     return SealedPeer(address, records, size, opened, opened - sum(link.proven for link in links), first, last)
 
 
-def heartbeat(links: Iterable[EncryptedLink]) -> tuple[int | None, int]:
-    """Return the request interval that covers most of a leader's time, in nanoseconds, and how often it occurred."""
+def heartbeat(links: Collection[EncryptedLink]) -> tuple[int | None, int]:
+    """Return the heartbeat interval in nanoseconds, and the number of intervals that agree with it."""
+    measured = sorted(interval for link in links for interval in link.heartbeats)
+    usual, count = _usual_interval(links)
+    quartile = lower_quartile(measured)
+    # A leader that never waits for long enough to send a heartbeat shows only the pace of its requests.
+    if quartile is None or (usual is not None and quartile <= usual <= _UNKNOWN_INTERVAL_NS):
+        return usual, count
+    begin, end = (bisect_left(measured, quartile * _INTERVAL_TOLERANCE**power) for power in (-1, 1))
+    return measured[(begin + end) // 2], end - begin
+
+
+def _usual_interval(links: Iterable[EncryptedLink]) -> tuple[int | None, int]:
+    """Return the request interval that covers most of a leader's time, and how often it occurred."""
     intervals = sorted(interval for link in links if link.leading() for interval in link.intervals)
     best, total, begin, end, low = 0, 0, 0, 0, 0
     for high, interval in enumerate(intervals, 1):

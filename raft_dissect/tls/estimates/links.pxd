@@ -5,12 +5,13 @@ import cython
 from raft_dissect.observed.activity cimport Activity
 
 cdef long long _MIN_INTERVAL_NS, _MIN_REQUESTS, _MIN_RUN_NS, _MAX_MEAN_NS, _BURST_PAUSE_NS, _MIN_BURST, _MIN_CUT
-cdef long long _IN_USE, _MIN_MESSAGE, _PAUSE_NS
+cdef long long _IN_USE, _MIN_MESSAGE, _PAUSE_NS, _MAX_PAUSE_NS, _DEFAULT_PAUSE_NS, _VOTE, _MAX_VOTE, _MAX_HEARTBEAT
 
 
 cdef class Run:
     cdef long long _first_ns
     cdef long long _last_ns
+    cdef long long _mean_ns
     cdef readonly long long answered
     cdef readonly object first
     cdef readonly object last
@@ -25,14 +26,17 @@ cdef class EncryptedLink:
     cdef public object _burst_first
     cdef public dict _burst_sizes
     cdef public object _bursts
+    cdef public long long _heartbeat_ns
     cdef public long long _last_ns
     cdef public dict _leading_ns
+    cdef public dict _measured_ns
     cdef public Run _run
     cdef public object _was_response
     cdef public long long bytes
     cdef public object candidates
     cdef public object connections
     cdef public object first
+    cdef public object heartbeats
     cdef public object intervals
     cdef public object last
     cdef public long long last_turn_ns
@@ -51,8 +55,11 @@ cdef class EncryptedLink:
     @cython.locals(time_ns="long long", is_tail=bint, run=Run)
     cdef _take(self, long long size, object place, bint is_turn, bint is_first)
 
-    @cython.locals(run=Run, interval_ns="long long")
+    @cython.locals(run=Run, interval_ns="long long", pause_ns="long long", is_vote=bint)
     cdef _request(self, long long size, object place, long long time_ns, bint is_turn)
+
+    @cython.locals(since_ns="long long")
+    cdef _measure(self, long long size, long long time_ns, long long interval_ns)
 
     cdef _burst(self, long long size, object place, long long time_ns, bint is_turn)
     cdef list _current_burst(self)

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.observed.activity import PAUSE_NS, Activity
 from raft_dissect.observed.observations import Connections
-from raft_dissect.tls.estimates.roles import MIN_MESSAGE, is_response
+from raft_dissect.tls.estimates.roles import MAX_HEARTBEAT, MAX_VOTE, MIN_MESSAGE, VOTE, is_response
 from raft_dissect.tls.estimates.throughput import Throughput
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Collection, Iterable, Iterator
 
     from raft_dissect.observed.observations import ObservedConnection, TlsRecord
     from raft_dissect.values import Endpoint, Place
@@ -21,13 +21,21 @@ MAX_KEPT = 10_000
 _MAX_INTERVALS = 1000
 _MAX_LISTED = 1000
 _MIN_MESSAGE, _PAUSE_NS = MIN_MESSAGE, PAUSE_NS  # C constants in the compiled build
+_VOTE, _MAX_VOTE, _MAX_HEARTBEAT = VOTE, MAX_VOTE, MAX_HEARTBEAT
+MAX_PAUSE_NS = 7_500_000_000
+"""The longest pause of a healthy leader, with a network latency setting of 2 s."""
+_MAX_PAUSE_NS = MAX_PAUSE_NS
+_DEFAULT_PAUSE_NS = 1_050_000_000
+"""Two heartbeat intervals with default timers, and some jitter."""
+_MIN_SAMPLES = 2
 _IN_USE = 6
 """A connection that has carried this many records no longer counts as short."""
-_MIN_INTERVAL_NS = 1_000_000
+_MIN_INTERVAL_NS = 5_000_000
+"""Requests that are closer together were sent, or released by TCP, in one burst."""
 _MIN_REQUESTS = 3
 _MIN_RUN_NS = 900_000_000
 _MAX_MEAN_NS = 800_000_000
-"""A leader's mean request interval is below this. A candidate waits at least an election timeout, 1 s by default."""
+"""With default timers, a leader's mean request interval is below this, and a candidate's is above."""
 _BURST_PAUSE_NS = 100_000_000
 _MIN_BURST = 8 * 1024
 _MIN_CUT = 1200
@@ -37,9 +45,10 @@ _MIN_CUT = 1200
 class Run:
     """A sequence of requests without a long pause."""
 
-    __slots__ = ("_first_ns", "_last_ns", "answered", "first", "last", "turns")
+    __slots__ = ("_first_ns", "_last_ns", "_mean_ns", "answered", "first", "last", "turns")
 
     def __init__(self, place: Place) -> None:
+        self._mean_ns = _MAX_MEAN_NS
         self.first = self.last = place
         self._first_ns = self._last_ns = place.time_ns
         self.turns = 0
@@ -49,7 +58,7 @@ class Run:
     def is_leading(self) -> bool:
         """Whether the run has a sending pattern that only a leader produces."""
         span_ns, requests = self._last_ns - self._first_ns, max(self.turns, self.answered)
-        return requests >= _MIN_REQUESTS and _MIN_RUN_NS <= span_ns <= (requests - 1) * _MAX_MEAN_NS
+        return requests >= _MIN_REQUESTS and _MIN_RUN_NS <= span_ns <= (requests - 1) * self._mean_ns
 
 
 class Burst(NamedTuple):
@@ -71,14 +80,17 @@ class EncryptedLink:
         "_burst_first",
         "_burst_sizes",
         "_bursts",
+        "_heartbeat_ns",
         "_last_ns",
         "_leading_ns",
+        "_measured_ns",
         "_run",
         "_was_response",
         "bytes",
         "candidates",
         "connections",
         "first",
+        "heartbeats",
         "intervals",
         "last",
         "last_turn_ns",
@@ -95,8 +107,13 @@ class EncryptedLink:
         "throughput",
     )
 
-    def __init__(self, sender: str, receiver: Endpoint, first: Place, leading_ns: dict[str, int]) -> None:
-        """`leading_ns` is shared by all links, and records when each host last sent a request as leader."""
+    def __init__(
+        self, sender: str, receiver: Endpoint, first: Place, leading_ns: dict[str, int], measured_ns: dict[str, int]
+    ) -> None:
+        """All links share `leading_ns`, the time of each host's last request as leader, and `measured_ns`.
+
+        `measured_ns` holds the heartbeat interval of each host's cluster, so that a new leader need not prove it again.
+        """
         self.sender, self.receiver = sender, receiver
         self.source = sender
         """The source host of its connections. `aliases.py` may change `sender` to the listening host."""
@@ -119,6 +136,10 @@ class EncryptedLink:
         self.runs: deque[Run] = deque(maxlen=MAX_KEPT)
         self.intervals: deque[int] = deque(maxlen=_MAX_INTERVALS)
         """Nanoseconds between the latest requests within runs."""
+        self.heartbeats: deque[int] = deque(maxlen=_MAX_INTERVALS)
+        """The latest measurements of the heartbeat interval, in nanoseconds."""
+        self._heartbeat_ns = 0
+        self._measured_ns = measured_ns
         self._run: Run | None = None
         """The last of `runs`."""
         self._leading_ns = leading_ns
@@ -163,16 +184,50 @@ class EncryptedLink:
         self.throughput.add(size, place)
         run = self._run
         interval_ns = 0 if run is None else time_ns - run._last_ns
-        if run is None or interval_ns > _PAUSE_NS:
+        is_vote = size == _VOTE and is_turn
+        if interval_ns >= _MIN_INTERVAL_NS and not is_vote:
+            self._measure(size, time_ns, interval_ns)
+        pause_ns = _PAUSE_NS if interval_ns <= _MAX_MEAN_NS else self._learn_pause()
+        if run is None or is_vote or interval_ns > pause_ns:
             if run is not None and not run.is_leading():
                 self.runs.pop()
             run = self._run = Run(place)
             self.runs.append(run)
         elif interval_ns >= _MIN_INTERVAL_NS:
             self.intervals.append(interval_ns)
+            if pause_ns > _PAUSE_NS:
+                run._mean_ns = pause_ns * 16 // 25  # the ratio of `_MAX_MEAN_NS` to `PAUSE_NS`
         if time_ns > run._last_ns or place > run.last:
             run.last, run._last_ns = place, time_ns
         run.turns += is_turn
+
+    def _measure(self, size: int, time_ns: int, interval_ns: int) -> None:
+        """Record what a request reveals about the heartbeat interval.
+
+        A leader's timer fires once per interval, and sends a heartbeat if no request was sent for a whole interval.
+        """
+        if interval_ns > (_MAX_PAUSE_NS if size > _MAX_VOTE else _MAX_MEAN_NS):
+            return
+        if size <= _MAX_HEARTBEAT:
+            since_ns, self._heartbeat_ns = time_ns - self._heartbeat_ns, time_ns
+            # Entries in between suppressed one heartbeat. It may have been two, unless the pause was long, but that
+            # error matters only if it makes default timers look slow.
+            if since_ns <= (2 * interval_ns if interval_ns > _DEFAULT_PAUSE_NS else interval_ns * 7 // 5):
+                self.heartbeats.append(since_ns if since_ns == interval_ns else since_ns // 2)
+                return
+        # Under steady writes there are no heartbeats. Pause after pause then shows slow timers, rather than a stall.
+        if interval_ns > _PAUSE_NS and self._run is not None and not self._run.is_leading():
+            self.heartbeats.append(interval_ns)
+
+    def _learn_pause(self) -> int:
+        measured_ns = lower_quartile(self.heartbeats)
+        if measured_ns is not None:
+            self._measured_ns[self.sender] = self._measured_ns[self.receiver.host] = measured_ns
+        return self.pause_ns()
+
+    def pause_ns(self) -> int:
+        """Return the longest pause between the requests of a healthy leader."""
+        return max(self._measured_ns.get(self.sender, 0) * 5 // 2, _PAUSE_NS)
 
     def _burst(self, size: int, place: Place, time_ns: int, is_turn: bool) -> None:
         # On a slow link the records of one message also start far apart, but with no idle time before them.
@@ -215,6 +270,11 @@ class EncryptedLink:
             self.latest.popleft()
         self.responses.timeline().forget(before_ns)
         self.connections.forget(before_ns)
+
+
+def lower_quartile(intervals: Collection[int]) -> int | None:
+    """Return the measurement to trust, since stalls and writes only lengthen an interval; None if there are too few."""
+    return sorted(intervals)[len(intervals) // 4] if len(intervals) >= _MIN_SAMPLES else None
 
 
 def feed_links(

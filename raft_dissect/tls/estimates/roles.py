@@ -15,8 +15,10 @@ if TYPE_CHECKING:
 MIN_MESSAGE = 48
 """The size of the smallest record that holds a Raft message. Shorter records are alerts, pings and client headers."""
 _MAX_RESPONSE = 72
-"""A response has at most 48 bytes, and TLS adds at most 24. A heartbeat has 56 or 64 bytes, plus at least 16."""
-_MAX_HEARTBEAT = 88
+"""A response has at most 48 bytes, and TLS adds at most 24. A request has 56 bytes or more, plus at least 16."""
+VOTE, MAX_VOTE = 73, 80
+"""The size of a vote request in TLS 1.3, and its largest size. A heartbeat has the latter size with ChaCha20 in 1.2."""
+MAX_HEARTBEAT = 88
 _LARGE = 1000
 """A record of at least this many bytes holds log entries, or part of a longer message."""
 _TLS_1_3_OVERHEAD = 17
@@ -47,7 +49,7 @@ def is_response(size: int, previous: bool | None) -> bool:
     """
     if size <= _MAX_RESPONSE:
         return True
-    return size > _MAX_HEARTBEAT and previous is not False and size in _SEVERAL_RESPONSES
+    return size > MAX_HEARTBEAT and previous is not False and size in _SEVERAL_RESPONSES
 
 
 class Candidate:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.tls.estimates.aliases import attributed
-from raft_dissect.tls.estimates.links import EncryptedLink, feed_links
+from raft_dissect.tls.estimates.links import MAX_PAUSE_NS, EncryptedLink, feed_links
 from raft_dissect.tls.estimates.roles import Candidate
 
 if TYPE_CHECKING:
@@ -37,6 +37,7 @@ class EncryptedTraffic:
         self._routes: Mapping[str, Collection[str]] = {}
         self._leading_ns: dict[str, int] = {}
         """When each host last sent a request that was part of a leader's run."""
+        self._measured_ns: dict[str, int] = {}
 
     def feed(self, records: Iterable[TlsRecord]) -> None:
         """Process records in capture order."""
@@ -71,7 +72,7 @@ class EncryptedTraffic:
         self.feed(self._candidates.pop(connection).records)
 
     def _add_link(self, pair: tuple[str, str], receiver: Endpoint, first: Place) -> EncryptedLink:
-        link = self.links[pair] = EncryptedLink(pair[0], receiver, first, self._leading_ns)
+        link = self.links[pair] = EncryptedLink(pair[0], receiver, first, self._leading_ns, self._measured_ns)
         link.reverse = self.links.get(pair[::-1])
         if link.reverse is not None:
             link.reverse.reverse = link
@@ -84,10 +85,11 @@ class EncryptedTraffic:
         connection are not evidence of Raft.
         """
         link, reverse = self.links.get(pair), self.links.get(pair[::-1])
-        is_free = link is None or now_ns - link.last.time_ns > PAUSE_NS
+        is_free = link is None or now_ns - link.last.time_ns > link.pause_ns()
+        pause_ns = MAX_PAUSE_NS if link is None else link.pause_ns()
         return candidate.is_raft(
             sender_leads=is_free and now_ns - self._leading_ns.get(pair[0], 0) <= PAUSE_NS,
-            is_answered=is_free and reverse is not None and now_ns - reverse.responses.last_ns <= PAUSE_NS,
+            is_answered=is_free and reverse is not None and now_ns - reverse.responses.last_ns <= pause_ns,
         )
 
     def saturated(self) -> list[ObservedConnection]:
