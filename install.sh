@@ -1,5 +1,5 @@
 #!/bin/sh
-# Install raft_dissect into .venv on Debian or Ubuntu. With --tests: editable, with everything that the tests use.
+# Install raft_dissect into .venv on Debian or Ubuntu. --tests makes it editable, and adds the test tools.
 set -eu
 cd "$(dirname "$0")"
 
@@ -19,9 +19,9 @@ if [ $# -eq 0 ]; then
   exec .venv/bin/pip install .
 fi
 
-# Not every release has the servers' libraries or the browser. The tests that need them are then skipped, and say why.
+# Some distributions lack the servers or the browser. The tests that need them are then skipped with a reason.
 apt_get install gcc libc6-dev pkg-config iproute2 iptables tcpdump libraft-dev libuv1-dev libdqlite-dev || true
-# pip and apt each use one core, so they run side by side. The tests import only a small part of the Python packages.
+# pip and apt each use one core, so they run in parallel. Most installed modules are never imported, hence --no-compile.
 .venv/bin/pip install --quiet --no-compile -e '.[test]' &
 pip_job=$!
 apt_get install tshark tmux procps
