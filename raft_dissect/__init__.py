@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from raft_dissect.streams import Engine
     from raft_dissect.values import Diagnostic, Message, Packet
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"
 __path__.append(f"{__path__[0]}/_moved")  # keeps the released module names importable
 
 __all__ = [

@@ -1,4 +1,4 @@
-"""Infers process events from the packets of one process, for files from release 0.1.0, which did not record events."""
+"""Infers process events from the packets of one process, for files of release c2e02d6, which recorded none."""
 
 from __future__ import annotations
 

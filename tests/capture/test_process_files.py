@@ -1,4 +1,4 @@
-"""Reading the files of `live --process`: recorded events, and those that the files of release 0.1.0 imply."""
+"""Reading the files of `live --process`: recorded events, and those that the files of release c2e02d6 imply."""
 
 from __future__ import annotations
 
