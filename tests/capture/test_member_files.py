@@ -5,6 +5,8 @@ from __future__ import annotations
 import csv
 import io
 import json
+import random
+from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 import pytest
@@ -91,6 +93,48 @@ def test_columns_in_another_order(columns: tuple[int, ...], header: list[list[st
     assert read(as_csv([[row[column] for column in columns] for row in header + lxd_rows()])) == LXD
 
 
+def printed(style: str, rows: list[list[str]]) -> str:
+    """Lay out rows as the library tablewriter does for `lxc` and `incus`. Each role is on a line of its own."""
+    cells = [[cell.replace("database,", "database\n").replace(",database", "\ndatabase") for cell in r] for r in rows]
+    lines = [line for row in cells for line in zip_longest(*(cell.split("\n") for cell in row), fillvalue="")]
+    widths = [max(map(width, column)) for column in zip(*lines, strict=True)]
+    padded = [[f" {cell}{' ' * (w - width(cell))} " for cell, w in zip(line, widths, strict=True)] for line in lines]
+    if style == "compact":
+        return "".join(f"{''.join(line)}\n" for line in padded)
+    bordered = [f"|{'|'.join(line)}|\n" for line in padded]
+    if style == "table":
+        return f"+{'+'.join('-' * (w + 2) for w in widths)}+\n".join(["", *bordered, ""])
+    return "".join([bordered[0], f"|{'|'.join(':' + '-' * (w + 1) for w in widths)}|\n", *bordered[1:]])
+
+
+def width(text: str) -> int:
+    return len(text) + text.count("東")
+
+
+@pytest.mark.parametrize("style", ["table", "compact", "markdown", "csv"])
+@pytest.mark.parametrize("header", [[], [HEADER]], ids=["noheader", "header"])
+def test_every_format_of_incus_with_any_columns(style: str, header: list[list[str]], read: Read) -> None:
+    rows = lxd_rows()
+    for row, description in zip(
+        rows, ["", "rack 4 | 東東,  A\nrow 2", "https://wiki", "", "", "database"], strict=True
+    ):
+        row[5] = description
+    chance = random.Random(1)
+    for _ in range(60):
+        columns = [1, 2, *chance.sample([0, 3, 4, 5, 6, 7], chance.randint(0, 6))]
+        chance.shuffle(columns)
+        chosen = [[row[column] for column in columns] for row in header + rows]
+        found = read(as_csv(chosen) if style == "csv" else printed(style, chosen))
+        assert [member[:2] for member in found] == [member[:2] for member in LXD], columns
+        assert all(member.name in (None, true.name) for member, true in zip(found, LXD, strict=True))
+
+
+def test_compact_output_of_lxd(read: Read) -> None:
+    expected = tuple(Member(f"10.66.0.1{number}:8443", "voter", name=f"member{number}") for number in (1, 2, 3))
+    assert read(text_of("lxd-compact.txt")) == expected
+    assert read(f"$ lxc cluster list -f compact\n{text_of('lxd-compact.txt')}root@member1:~# ") == expected
+
+
 def test_list_without_roles_gives_names_only(read: Read) -> None:
     assert read(as_csv([row[:2] for row in lxd_rows()])) == tuple(member._replace(role=None) for member in LXD)
 
@@ -167,6 +211,9 @@ def test_nested_yaml_does_not_override_a_member(read: Read) -> None:
         ("a,https://a:1,database\nb,https://b:1,database-witness\n", "member 2: unknown role 'database-witness'"),
         ("a,a:1,database\nb,https://b:1,database\n", "no URL in the row 'a,a:1,database'"),
         ("a,https://a:1,database\nb,b:1,database\n", "member 2: URL 'b:1'"),
+        ("a,https://a:1,database\nb,,database\n", "member 2: URL ''"),
+        ("a,database\nb,database\n", "roles but no URLs"),
+        ("| a | https://a:1 | database | x |\n| b | https://b:1 | data", "incomplete row"),
         ("a,https://a:1,database,x86_64\nb,https://b:1,data", "incomplete row"),
         ("a,https://a:1,database\nb;https://b:1;database\n", "incomplete row"),
     ],
