@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     import zstandard
 
-    from raft_dissect.capture.stream import Readable
+    from raft_dissect.capture.stream import PeekableStream, Readable
 
     _Loaded = tuple[Callable[[], "_Decompressor"], type[Exception]]
     """A factory for the decompressor of one member, and the exception that it raises on damaged data."""
@@ -72,6 +72,15 @@ class Compression(NamedTuple):
     magic: bytes
     load: Callable[[], _Loaded]
     """Imports the decompression library."""
+
+
+def skip_leading_frames(stream: PeekableStream) -> None:
+    """Consume the skippable frames at the start of a file, such as pzstd writes.
+
+    zstd and lz4 share their format (RFC 8878, section 3.1.2), so only the next frame shows which of the two follows.
+    """
+    while (head := stream.peek(4))[1:4] == b"\x2a\x4d\x18" and head[0] >> 4 == 5:
+        stream.skip(8 + int.from_bytes(stream.peek(8)[4:8], "little"))
 
 
 def detect_compression(head: bytes) -> Compression | None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.capture.deduplication import Deduplicator
 from raft_dissect.capture.errors import CaptureError
-from raft_dissect.capture.source import STANDARD_INPUT, CaptureFile
+from raft_dissect.capture.source import STANDARD_INPUT, CaptureFile, is_pipe
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import CaptureProblem, Packet, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
@@ -50,10 +50,10 @@ def open_capture(paths: Sequence[str], *, follow: bool = False) -> Capture:
 
 def last_time(paths: Sequence[str]) -> int | None:
     """Return the end time of a capture, in nanoseconds since the epoch; None if the capture cannot be read twice."""
+    if any(map(is_pipe, paths)):
+        return None
     try:
         with open_capture(paths) as capture:
-            if capture.size is None or STANDARD_INPUT in paths:
-                return None
             times = (
                 item.columns.newest(item.begin, item.end) if isinstance(item, PacketBlock) else item.time_ns
                 for item in capture.blocks()

@@ -16,6 +16,7 @@ from raft_dissect.capture.compression import (
     MemoryLimitError,
     MissingPackageError,
     detect_compression,
+    skip_leading_frames,
 )
 from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.formats import HEAD_SIZE, MAGIC_SIZE, reader_class
@@ -44,6 +45,15 @@ _PEEK_SIZE = 4096
 _PEEK_LIMIT = 1024 * 1024
 """Maximum bytes to read when looking for a file's first packet, before several files are merged."""
 _POLL_SECONDS = 0.2
+
+
+def is_pipe(path: str | os.PathLike[str]) -> bool:
+    """Whether a path can be read only once: `-`, a FIFO, a process substitution or a terminal. It is not opened."""
+    try:
+        mode = stat.S_IFIFO if path == STANDARD_INPUT else os.stat(path).st_mode
+    except (OSError, ValueError):
+        return False  # opening it reports the error
+    return not (stat.S_ISREG(mode) or stat.S_ISDIR(mode))
 
 
 class CaptureFile:
@@ -173,6 +183,7 @@ class _OpenFile:
 
     def _open_content(self) -> PeekableStream:
         try:
+            skip_leading_frames(self._raw)
             compression = detect_compression(self._raw.peek(self._head_size))
             if compression is None:
                 return self._raw

@@ -44,6 +44,14 @@ class PeekableStream:
             self._ahead += data
         return self._ahead
 
+    def skip(self, size: int) -> None:
+        """Consume `size` bytes, or all that are left."""
+        while size and self.peek(1):
+            count = min(size, len(self._ahead))
+            self._ahead = self._ahead[count:]
+            self.bytes_read += count
+            size -= count
+
     def read(self, size: int, /) -> bytes:
         if self._ahead:
             data, self._ahead = self._ahead, b""

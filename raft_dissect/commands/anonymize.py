@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.capture import open_capture
 from raft_dissect.capture.records import OF_PROCESS
-from raft_dissect.capture.source import STANDARD_INPUT
+from raft_dissect.capture.source import is_pipe
 from raft_dissect.commands.exits import DAMAGED, FINE, complain, usage
 from raft_dissect.commands.outputs import write_private
 from raft_dissect.report.words import other_connections
@@ -91,8 +91,8 @@ def anonymized_pcapng(files: Sequence[str]) -> Iterator[bytes]:
 
 def _check(options: argparse.Namespace) -> None:
     """Exit on usage errors, before the capture is read."""
-    if STANDARD_INPUT in options.files:
-        usage("IN is read twice, so it must be a file")
+    if any(map(is_pipe, options.files)):
+        usage("IN is read twice, so it must be a file and not a pipe")
     if not options.out.endswith((_PCAP, _PCAPNG)):
         usage(f"OUT must end in {_PCAPNG} or {_PCAP}, which selects the format")
     os.stat(os.path.dirname(options.out) or os.curdir)

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import argparse
+import os
+import stat
+from contextlib import suppress
 from datetime import timezone
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -32,6 +35,7 @@ class CommandParser(argparse.ArgumentParser):
         found, unknown = super().parse_known_args(args, namespace)
         if unknown:
             self.error(f"unrecognized arguments: {' '.join(unknown)}")
+        _check_pipes(found)
         return found, unknown
 
     def format_help(self) -> str:
@@ -42,6 +46,19 @@ class CommandParser(argparse.ArgumentParser):
 
         command = self.prog.split()[-1]
         return super().format_help() + exit_codes_text(command, _help_width()) + examples_text(command)
+
+
+def _check_pipes(options: argparse.Namespace) -> None:
+    """Exit if two inputs are the same pipe. The first would consume it, and the second would seem empty."""
+    named = (*getattr(options, "files", ()), getattr(options, "members", None), getattr(options, "tls_keys", None))
+    seen: dict[tuple[int, int], str] = {}
+    for path in filter(None, named):
+        with suppress(OSError, ValueError):  # opening it reports the error
+            status = os.fstat(0) if path == "-" else os.stat(path)
+            first = seen.get((status.st_dev, status.st_ino))
+            if stat.S_ISFIFO(status.st_mode) and first is not None and (first, path) != ("-", "-"):
+                usage(f"{first} and {path} are the same pipe, which can be read only once")
+            seen[status.st_dev, status.st_ino] = path
 
 
 def _help_width() -> int:

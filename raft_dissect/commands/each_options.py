@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING
 
+from raft_dissect.capture.source import is_pipe
 from raft_dissect.commands.exits import usage
 
 if TYPE_CHECKING:
@@ -41,6 +42,10 @@ def wants_each(options: argparse.Namespace, excluded: Iterable[str]) -> bool:
         usage("--csv cannot be combined with --json")
     if not options.files or "-" in options.files:
         usage("--each requires files or folders, and cannot read standard input")
+    if options.tls_keys and is_pipe(options.tls_keys) and (len(options.files) > 1 or options.scheduler):
+        usage("--each reads --tls-keys once for each capture, so it must be a file and not a pipe")
+    if options.scheduler and any(map(is_pipe, options.files)):
+        usage("the workers of --scheduler cannot read a pipe; save the capture to a file")
     return True
 
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from raft_dissect.capture import CaptureError
 from raft_dissect.capture.running_time import RunningTime
+from raft_dissect.capture.source import is_pipe
 from raft_dissect.commands.exits import DAMAGED, FINE, MISSING, complain, usage
 from raft_dissect.dissection import Dissection
 from raft_dissect.report.names import ServerNames
@@ -77,6 +78,8 @@ class Run:
         watched = sys.stderr.isatty() and not (sys.stdout.isatty() and prints_lines)
         self._progress = watched and not (options.quiet or options.no_progress)
         self._damage: list[Diagnostic] = []
+        if len(self.files) > 1 and any(map(is_pipe, self.files)):
+            self.remark("a pipe is read only once, so its clock is not corrected; save it if it is from another host")
 
     def _open(self, options: argparse.Namespace, time: RunningTime | None, reading: Mapping[str, Any]) -> Dissection:
         """Open the files. If there are several, skip the unreadable ones and report them at the end."""
@@ -94,8 +97,9 @@ class Run:
                     **reading,
                 )
             except CaptureError as error:
-                if len(self.files) == 1 or error.path not in self.files:
-                    raise
+                others = [path for path in self.files if path != error.path]
+                if not others or error.path not in self.files or any(map(is_pipe, others)):
+                    raise  # a pipe cannot be opened again, because its first bytes have been read
                 self._unreadable.append(error)
                 self.files.remove(error.path)
 

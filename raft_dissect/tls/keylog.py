@@ -8,6 +8,7 @@ from __future__ import annotations
 import codecs
 import os
 import re
+import select
 from typing import TYPE_CHECKING
 
 from raft_dissect.capture.errors import UnavailableError
@@ -25,6 +26,8 @@ _OF_1_3 = frozenset(
 )
 _LONGEST_LINE = 1024
 _READ = 1024 * 1024
+_PIPE_START_SECONDS = 2.0
+"""How long to wait for the first secrets of a growing pipe, which the packets that are already captured need."""
 _ADVICE = ("a key log has lines such as CLIENT_RANDOM <hex> <hex>; see `raft-dissect explain tls`",)
 
 
@@ -33,6 +36,10 @@ def _decoder_of(data: bytes) -> codecs.IncrementalDecoder | None:
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # PowerShell writes UTF-16
         return codecs.getincrementaldecoder("utf-16")("replace")
     return None
+
+
+def _open_without_blocking(path: str, flags: int) -> int:
+    return os.open(path, flags | getattr(os, "O_NONBLOCK", 0))
 
 
 class Secrets:
@@ -71,19 +78,26 @@ class KeyLog:
     """A key log file that may still grow. It is kept open, so that it stays readable after privileges are dropped."""
 
     def __init__(self, path: str, *, grows: bool = False) -> None:
-        """Read the file. Raises UnavailableError if it is unreadable, or has no secret and `grows` is false."""
+        """Read the file. Raises UnavailableError if it is unreadable, or has no secret and `grows` is false.
+
+        A pipe is read to its end, unless it `grows`: then its writer may keep it open, or may not have opened it yet.
+        """
         self.path = path
         self.grows = grows
         self.secrets = Secrets()
         self._rest = b""
+        self._position = 0
         self._decoder: codecs.IncrementalDecoder | None = None
+        opener = _open_without_blocking if grows else None
         try:
-            self._file = open(path, "rb", buffering=0)  # noqa: SIM115 - closed by `close`
+            self._file = open(path, "rb", buffering=0, opener=opener)  # noqa: SIM115 - closed by `close`
         except OSError as error:
             raise self._unreadable(error) from error
         except ValueError as error:
             raise UnavailableError(path, "invalid file name") from error
         try:
+            if grows and not self._file.seekable():
+                select.select([self._file], [], [], _PIPE_START_SECONDS)
             self.refresh()
             if not len(self.secrets) and not grows:
                 raise UnavailableError(path, self._without_secrets(), _ADVICE)
@@ -94,14 +108,14 @@ class KeyLog:
     def refresh(self) -> None:
         """Read what has been appended since the last call."""
         try:
-            position = self._file.tell()
-            if self._file.seek(0, os.SEEK_END) < position:  # the file was truncated
-                position, self._rest = 0, b""
-            self._file.seek(position)
+            if self._file.seekable():
+                if self._file.seek(0, os.SEEK_END) < self._position:  # the file was truncated
+                    self._position, self._rest = 0, b""
+                self._file.seek(self._position)
             while data := self._file.read(_READ):
-                if position == 0:
+                if self._position == 0:
                     self._decoder = _decoder_of(data)
-                position += len(data)
+                self._position += len(data)
                 self._take(data if self._decoder is None else self._decoder.decode(data).encode())
         except OSError as error:
             raise self._unreadable(error) from error
@@ -113,7 +127,7 @@ class KeyLog:
         return UnavailableError(self.path, f"the key log cannot be read: {error.strerror or error}")
 
     def _without_secrets(self) -> str:
-        if not self._file.tell():
+        if not self._position:
             return "this key log is empty; was it set before the servers were started?"
         return "this is not a key log: no line holds a TLS secret"
 

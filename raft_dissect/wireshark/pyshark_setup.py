@@ -163,7 +163,8 @@ def _preferences(
             preferences[name] = ",".join(map(str, sorted(numbers)))
     if tls_keys is not None:
         if not os.path.isfile(tls_keys):  # tshark would ignore it silently
-            raise FileNotFoundError(f"no such key log file: {os.fspath(tls_keys)}")
+            problem = "the key log is not a regular file" if os.path.exists(tls_keys) else "no such key log file"
+            raise FileNotFoundError(f"{problem}: {os.fspath(tls_keys)}")
         preferences["tls.keylog_file"] = os.path.abspath(tls_keys)
     return preferences
 

@@ -55,6 +55,19 @@ def test_concatenated_members_are_one_capture(tmp_path: Path, compress: Callable
     assert read(path) == packets
 
 
+@pytest.mark.parametrize("name", ["zstd", "lz4"])
+@pytest.mark.parametrize(("magic", "size"), [(0x184D2A50, 4), (0x184D2A5F, 0), (0x184D2A5E, 100_000)])
+def test_skippable_frames_are_skipped_wherever_they_are(tmp_path: Path, name: str, magic: int, size: int) -> None:
+    """RFC 8878, section 3.1.2. pzstd writes one before each frame, and the seekable format one at the end."""
+    packets = random_packets(5)
+    pieces = pcap_pieces(packets)
+    skipped = struct.pack("<II", magic, size) + bytes(size)
+    first, second = (COMPRESS[name](b"".join(part)) for part in (pieces[:3], pieces[3:]))
+    path = tmp_path / "capture"
+    path.write_bytes(2 * skipped + first + skipped + second + skipped)
+    assert read(path) == packets
+
+
 @compressions
 def test_zero_bytes_after_compressed_data_are_padding(tmp_path: Path, compress: Callable[[bytes], bytes]) -> None:
     path = tmp_path / "capture"
