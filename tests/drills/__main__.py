@@ -7,7 +7,7 @@ import os
 import sys
 from pathlib import Path
 
-from tests.drills.plan import PRODUCTS, SCENARIOS, draw
+from tests.drills.plan import PRODUCTS, SCENARIOS, draw, vary
 from tests.drills.situations import SITUATIONS
 
 
@@ -27,6 +27,9 @@ def _record(options: argparse.Namespace) -> int:
         plans = [draw(n, product=options.product, scenario=options.fault, has_incus=has_incus) for n in options.seeds]
     except ValueError as error:
         sys.exit(str(error))
+    plans = plans if options.plain else list(map(vary, plans))
+    if not has_incus and not options.product:
+        print(f"Incus is not drawn: {missing_for_incus()}", file=sys.stderr)
     if options.list:
         print(*(plan.name for plan in plans), sep="\n")
         return 0
@@ -53,6 +56,7 @@ def _parser() -> argparse.ArgumentParser:
     record.add_argument("--seeds", type=_seeds, required=True, metavar="A-B", help="one recording for each seed")
     record.add_argument("--jobs", type=int, default=8, metavar="N", help="recordings at a time (default: 8)")
     record.add_argument("--product", choices=PRODUCTS, help="record this product only (default: drawn from the seed)")
+    record.add_argument("--plain", action="store_true", help="do not vary the surroundings: IPv4, default timeouts")
     record.add_argument("--list", action="store_true", help="print the names of the recordings and exit")
     faults = record.add_mutually_exclusive_group()
     faults.add_argument(
@@ -74,7 +78,7 @@ def _parser() -> argparse.ArgumentParser:
     judge.add_argument("folders", type=Path, nargs="+", metavar="folder", help="a recording, or a folder of them")
     judge.add_argument("--keep", type=Path, metavar="FOLDER", help="copy the captures of failing views here")
     judge.add_argument("--jobs", type=int, default=os.cpu_count(), metavar="N", help="processes (default: all cores)")
-    judge.add_argument("--members", action="store_true", help="pass each recording's member list to the commands")
+    judge.add_argument("--members", action="store_true", help="pass the member list also where none was drawn")
     return parser
 
 

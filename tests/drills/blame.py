@@ -34,7 +34,8 @@ def false_in_situation(scene: Scene, finding: Json) -> Iterator[str]:
     if not members or (not scene.situation.names_victim and kind in scene.situation.naming.split()):
         members = set(scene.faults[0].victims)
     if not any(kind in _true_kinds(scene, member, None) for member in members):
-        yield f"{kind} of {', '.join(map(str, sorted(members)))} (not true of {scene.situation.name})"
+        reason = f"not true of {scene.situation.name}" if any(map(scene.faults_of, members)) else "healthy"
+        yield f"{kind} of {', '.join(map(str, sorted(members)))} ({reason})"
 
 
 def false_absence(scene: Scene, absence: Json, until: float | None = None) -> Iterator[str]:
@@ -52,6 +53,8 @@ def false_absence(scene: Scene, absence: Json, until: float | None = None) -> It
 def _true_kinds(scene: Scene, member: int, until: float | None) -> set[str]:
     """The findings that are true of a member, or that its links to the vantage point justify."""
     observer = [fault for fault in scene.faults_of(scene.view.member, until) if fault.kind in NETWORK]
+    if scene.knows_own_fault:
+        observer = []
     kinds = {kind for fault in scene.faults_of(member, until) + observer for kind in _kinds_of(scene, fault)}
     if member != scene.view.member:
         kinds.discard("process_exited")

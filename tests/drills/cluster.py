@@ -26,7 +26,7 @@ class Write(NamedTuple):
 
 
 class Cluster(Protocol):
-    """A running cluster with default timeouts, in which every member is polled and writes through the leader."""
+    """A running cluster, in which every member is polled and writes through the leader."""
 
     network: Network
     port: int
@@ -49,3 +49,6 @@ class Cluster(Protocol):
 
     def save_member_list(self, folder: Path) -> str:
         """Save the member list in the product's own format, and return the name of the file."""
+
+    def own_member_list(self, host: int, since: float) -> str | None:
+        """The newest list that an operator got at a member, in the same format; None if it is older than a time."""

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import json
+import socket
 import tempfile
-from contextlib import redirect_stderr, redirect_stdout
+from contextlib import AbstractContextManager, redirect_stderr, redirect_stdout
 from io import StringIO
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
+from unittest.mock import patch
 
 from raft_dissect.cli import main
 from tests.drills.scene import Output
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
     from pathlib import Path
 
 _FAILURES = (2, 70)
@@ -21,6 +23,16 @@ _FAILURES = (2, 70)
 
 class _CommandError(Exception):
     """A command that failed instead of diagnosing."""
+
+
+def resolving(hosts: Mapping[str, str]) -> AbstractContextManager[object]:
+    """Resolve names as a member's hosts file did, and never through this machine's resolver."""
+    real = socket.getaddrinfo
+
+    def resolve(host: str, port: Any, family: int = 0, type: int = 0, proto: int = 0, flags: int = 0) -> Any:
+        return real(hosts.get(host, host), port, family, type, proto, flags | socket.AI_NUMERICHOST)
+
+    return patch.object(socket, "getaddrinfo", resolve)
 
 
 def diagnose(capture: Path, options: Sequence[str] = ()) -> Output:

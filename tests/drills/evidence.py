@@ -27,8 +27,10 @@ def sees_own_exit(scene: Scene, fault: Fault) -> bool:
 
 
 def shows_health(scene: Scene) -> bool:
-    """Whether a view of a healthy cluster proves that: only the leader exchanges messages with every member."""
-    return scene.timeline.steady_leader(scene.view.begin, scene.view.end) == scene.view.member
+    """Whether a view of a healthy cluster proves that: only a leader exchanges messages with every replica."""
+    roles = scene.timeline.roles(scene.view.end)
+    has_traffic = len(roles.voters) + len(roles.standbys) > 1
+    return has_traffic and scene.timeline.steady_leader(scene.view.begin, scene.view.end) == scene.view.member
 
 
 def shows_lost_quorum(scene: Scene) -> bool:
@@ -55,11 +57,20 @@ def _is_evident(scene: Scene, fault: Fault) -> bool:
 
 
 def _leaves_traces(scene: Scene, fault: Fault) -> bool:
+    for members in (fault.victims, [scene.view.member]):
+        if not any(_was_replica(scene, member, fault) for member in members):
+            return False  # a spare neither sends nor receives Raft messages
     if fault.kind == "loss" and not scene.sees_wire:
         return False  # TCP hides it from the process
     if fault.mutual and scene.sees_wire and not scene.sees_start(fault):
         return False  # no packet is sent, so there is only the moment at which the traffic stops
     return fault.kind == "restart" or scene.lasts(fault)
+
+
+def _was_replica(scene: Scene, member: int, fault: Fault) -> bool:
+    """Whether a member had a role when a fault began, or was promoted to replace its victim and then led."""
+    timeline = scene.timeline
+    return timeline.is_replica(member, fault.start) or timeline.leader(scene.view.end) == member
 
 
 def _is_blinded(scene: Scene, fault: Fault) -> bool:
@@ -73,7 +84,7 @@ def _is_blinded(scene: Scene, fault: Fault) -> bool:
 def _is_evident_at_victim(scene: Scene, fault: Fault) -> bool:
     """A victim that runs and has a link notices that it is cut off, if it has anything to send."""
     member = scene.view.member
-    if fault.kind not in _SEEN_BY_VICTIM:
+    if fault.kind not in _SEEN_BY_VICTIM or not scene.outlasts_campaign(fault):
         return False
     if fault.mutual and not scene.sees_process:
         return False  # nothing is sent or received, so the capture merely seems to end
@@ -87,13 +98,13 @@ def _is_evident_at_peer(scene: Scene, fault: Fault) -> bool:
     timeline, member = scene.timeline, scene.view.member
     if timeline.tolerance(scene.view.end) < 0:
         is_voter = bool(set(fault.victims) & set(timeline.roles(scene.view.end).voters))
-        return shows_lost_quorum(scene) and is_voter
+        return shows_lost_quorum(scene) and is_voter and scene.outlasts_campaign(fault)
     needs_traffic = fault.kind in _NEED_TRAFFIC or not scene.sees_wire
 
     def is_addressed(moment: float) -> bool:
         return not needs_traffic or any(timeline.is_replica(victim, moment) for victim in fault.victims)
 
-    if scene.sees_start(fault) and _led_at_start(scene, fault):
+    if scene.sees_start(fault) and _led_at_start(scene, fault) and scene.outlasts_campaign(fault):
         return fault.kind != "stop" or scene.lasts(fault, is_addressed)
     return scene.lasts(fault, lambda moment: timeline.leader(moment) == member and is_addressed(moment))
 

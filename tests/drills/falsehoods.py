@@ -18,8 +18,6 @@ if TYPE_CHECKING:
     from tests.drills.scene import Json, Output, Scene
 
 _CLAIMS_QUORUM = re.compile(r"can bear|more may fail|can tolerate|more failures? (loses|would lose)", re.IGNORECASE)
-_NOTICE_SECONDS = 10.0
-"""How long the output may keep reporting a server as up after it stopped sending."""
 
 
 def falsehoods(scene: Scene, output: Output) -> list[str]:
@@ -51,6 +49,10 @@ def _had_steady_leader(scene: Scene) -> bool:
     return leader is not None and not scene.faults_of(leader)
 
 
+def _may_miss_leader(scene: Scene) -> bool:
+    return scene.is_cut_off and not scene.knows_own_fault
+
+
 def _in_finding(scene: Scene, finding: Json, until: float | None = None) -> Iterator[str]:
     kind, is_alarm = finding["kind"], finding.get("severity") != "note"
     for claim in (finding, *finding.get("effects", ())):
@@ -64,7 +66,7 @@ def _in_finding(scene: Scene, finding: Json, until: float | None = None) -> Iter
         return
     if not scene.faults:
         yield f"{kind} in a healthy cluster"
-    elif kind == "no_leader" and not scene.is_cut_off:
+    elif kind == "no_leader" and not _may_miss_leader(scene):
         yield "no_leader, although the leader never changed"
     elif not scene.situation and kind in SITUATION_KINDS and finding.get("caused_by") is None:
         yield f"{kind} as the cause of {scene.faults[0].kind}"
@@ -98,14 +100,14 @@ def _is_over(scene: Scene) -> bool:
 
 
 def _in_state(scene: Scene, health: Json) -> Iterator[str]:
-    timeline, state = scene.timeline, health["state"]
+    timeline, state, since = scene.timeline, health["state"], scene.now - SLACK_SECONDS
     if state == "healthy" and _is_unhealthy(scene):
         yield "healthy"
     if state == "degraded" and not scene.faults:
         yield "degraded in a healthy cluster"
     if state == "degraded" and scene.situation and _is_over(scene):
         yield "degraded, although the situation is over"
-    if state == "no_leader" and not scene.is_cut_off and timeline.steady_leader(scene.now - SLACK_SECONDS, scene.now):
+    if state == "no_leader" and not _may_miss_leader(scene) and timeline.steady_leader(since, scene.now):
         yield "no leader"
     tolerance = max(timeline.tolerance(moment, INTERMITTENT) for moment in _recent(scene))
     if (health["may_fail"] or 0) > max(tolerance, 0):
@@ -128,7 +130,8 @@ def _in_members(scene: Scene, health: Json) -> Iterator[str]:
         yield from false_absence(scene, absence)
         if (member := timeline.member(absence["server"])) and _has_recovered(scene, member):
             yield f"{member} is still missing"
-    silent = timeline.victims(scene.now, STILL_SENDING) & timeline.victims(scene.now - _NOTICE_SECONDS, STILL_SENDING)
+    noticed = scene.now - scene.notice_seconds
+    silent = timeline.victims(scene.now, STILL_SENDING) & timeline.victims(noticed, STILL_SENDING)
     if scene.is_cut_off:
         silent.discard(scene.view.member)
     yield from (f"{member} is up" for member in map(timeline.member, health["up"]) if member in silent)
@@ -136,7 +139,7 @@ def _in_members(scene: Scene, health: Json) -> Iterator[str]:
 
 def _has_recovered(scene: Scene, member: int) -> bool:
     """Whether a member's process has long been back. After a network fault, TCP may back off for a minute."""
-    faults = scene.faults_of(member)
-    is_over = all(f.kind not in NETWORK and f.end is not None and f.end < scene.now - _NOTICE_SECONDS for f in faults)
-    follows = scene.timeline.knows_leader(member, scene.now - _NOTICE_SECONDS, scene.now)
+    faults, noticed = scene.faults_of(member), scene.now - scene.notice_seconds
+    is_over = all(f.kind not in NETWORK and f.end is not None and f.end < noticed for f in faults)
+    follows = scene.timeline.knows_leader(member, noticed, scene.now)
     return bool(faults) and is_over and follows and not scene.is_cut_off

@@ -95,7 +95,8 @@ class Saboteur:
             case "drop":
                 self._network.firewall(victim, *to_port, "-j", "DROP")
             case "reject":
-                self._network.firewall(victim, *to_port, "-j", "REJECT", "--reject-with", "icmp-host-prohibited")
+                error = "icmp-host-prohibited" if self._network.version == 4 else "icmp6-adm-prohibited"
+                self._network.firewall(victim, *to_port, "-j", "REJECT", "--reject-with", error)
             case _:
                 self._network.firewall(victim, *_DROPS[step.kind], "-j", "DROP")
 
@@ -136,7 +137,7 @@ class Saboteur:
     def _blackhole(self, action: str, victim: int, mutual: bool) -> None:
         routes = [(victim, peer) for peer in self._network.hosts if peer != victim]
         for host, peer in routes + ([route[::-1] for route in routes] if mutual else []):
-            command = ["ip", "route", action, "blackhole", f"{self._network.ip(peer)}/32"]
+            command = ["ip", "route", action, "blackhole", self._network.ip(peer)]
             subprocess.run([*self._network.command(host), *command], check=True)
 
     def _overload(self, seconds: float) -> None:

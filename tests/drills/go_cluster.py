@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import threading
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
@@ -23,11 +25,27 @@ if TYPE_CHECKING:
 SOURCE = "go_node.go"
 _IDLE_LEASE_SECONDS = 5
 _LOADED_WRITES_PER_SECOND = 2.5
+_POLL_SECONDS = 0.5
 _VOTER, _STANDBY = 0, 1
-_YAML_ITEM = "- Address: {Address}\n  ID: {ID}\n  Role: {Role}\n"
+_YAML_ITEM = "- Address: '{Address}'\n  ID: {ID}\n  Role: {Role}\n"
 
 
 class _Node(Server):
+    def __init__(self, command: list[str], folder: Path) -> None:
+        super().__init__(command, folder)
+        self._records: list[Record] = []
+        self._offset = 0
+        self._reading = threading.Lock()
+
+    def log(self) -> list[Record]:
+        """Parse each line once, because a drill reads the logs several times a second."""
+        with self._reading, (self.folder / "log").open("rb") as file:
+            file.seek(self._offset)
+            lines = file.read().rpartition(b"\n")
+            self._offset += len(lines[0]) + len(lines[1])
+            self._records += map(json.loads, lines[0].splitlines())
+            return list(self._records)
+
     def ready(self) -> bool:
         """Do not wait: a node that starts during a fault may never become ready."""
         return True
@@ -37,7 +55,7 @@ class GoDrillCluster(Rig[_Node]):
     port = PORT
 
     def __init__(self, plan: Plan, situation: Situation) -> None:
-        super().__init__(switched=situation.is_switched)
+        super().__init__(switched=situation.is_switched, addressing=plan.surroundings.addressing)
         self._plan = plan
         self._situation = situation
 
@@ -53,7 +71,9 @@ class GoDrillCluster(Rig[_Node]):
         lease = plan.members / _LOADED_WRITES_PER_SECOND if plan.loaded else _IDLE_LEASE_SECONDS
         certificate = str(CERTIFICATE) if plan.product == "go-tls" else "-"
         first = plan.join_order[0]
-        options = ["-latency=0", f"-lease={lease}s", *self._situation.node_options(host)]
+        poll = min(_POLL_SECONDS, plan.surroundings.election_seconds / 2)  # so that no leader goes unnoticed
+        timers = [f"-latency={plan.surroundings.latency_ms or 0}ms", f"-lease={lease}s", f"-poll={poll}s"]
+        options = [*timers, *self._situation.node_options(host)]
         seeds = [self.address(first)] if host != first else []
         arguments = [str(self.folder / str(host)), certificate, self.address(host), *seeds]
         return [*self.network.command(host), str(built_go(SOURCE)), *options, *arguments]
@@ -94,6 +114,10 @@ class GoDrillCluster(Rig[_Node]):
         members = self._last_members()
         (folder / "cluster.yaml").write_text("".join(_YAML_ITEM.format_map(member) for member in members))
         return "cluster.yaml"
+
+    def own_member_list(self, host: int, since: float) -> str | None:
+        path = self.servers[host].folder / "data" / "cluster.yaml"
+        return path.read_text() if path.stat().st_mtime > since else None
 
     @property
     def _hosts(self) -> dict[str, int]:

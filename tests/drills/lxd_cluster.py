@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import threading
 import time
 from contextlib import contextmanager
@@ -9,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from tests.drills.cluster import Answer, Write
 from tests.support.rig.incus import IncusCluster
-from tests.support.rig.lxd import PORT, LxdCluster
+from tests.support.rig.lxd import PORT, LxdCluster, members_by_host
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -33,6 +34,7 @@ class LxdDrillCluster:
         self.stand_ins: dict[int, int] = {}
         """For members that work but cannot accept a request: the member that gets it instead."""
         self._answers: dict[int, list[Answer]] = {host: [] for host in daemons.hosts}
+        self._member_lists: dict[int, list[dict]] = {}
         self._writes: dict[int, list[Write]] = {host: [] for host in daemons.hosts}
 
     def process(self, host: int) -> int | None:
@@ -61,11 +63,15 @@ class LxdDrillCluster:
             (folder / f"members.{format_}").write_text(self.daemons.client(1, "cluster", "list", "--format", format_))
         return "members.json"
 
+    def own_member_list(self, host: int, since: float) -> str | None:
+        return json.dumps(self._member_lists[host]) if self._answers[host][-1].time > since else None
+
     def poll(self, host: int) -> None:
         try:
-            members = self.daemons.members(self.stand_ins.get(host, host), _TIMEOUT_SECONDS)
+            self._member_lists[host] = self.daemons.member_list(self.stand_ins.get(host, host), _TIMEOUT_SECONDS)
         except OSError:
             return  # without a leader the API does not answer
+        members = members_by_host(self._member_lists[host])
         leader = next((number for number, member in members.items() if member.is_leader), None)
         voters = tuple(sorted(number for number, member in members.items() if member.is_voter))
         standbys = tuple(sorted(number for number, member in members.items() if member.is_standby))
@@ -86,7 +92,8 @@ class LxdDrillCluster:
 @contextmanager
 def lxd_cluster(plan: Plan, situation: Situation) -> Iterator[LxdDrillCluster]:
     """An idle cluster gets no writes from here: the leader's own heartbeats write every ten seconds."""
-    with (IncusCluster if plan.product == "incus" else LxdCluster)(plan.join_order) as daemons, situation.cleanup:
+    product = IncusCluster if plan.product == "incus" else LxdCluster
+    with product(plan.join_order, plan.surroundings.addressing) as daemons, situation.cleanup:
         cluster, finished = LxdDrillCluster(daemons), threading.Event()
         situation.cluster = cluster
         jobs = [(cluster.poll, _POLL_SECONDS)]

@@ -1,15 +1,18 @@
-"""Draw a drill from a seed: the product, the cluster, the faults, their victims and their timing."""
+"""Draw a drill from a seed: the product, the faults, their victims and timing, and the surroundings."""
 
 from __future__ import annotations
 
 import random
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from tests.drills.situations import SITUATIONS
+from tests.drills.truth import Surroundings
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+
+_Card = TypeVar("_Card")
 
 PRODUCTS = ("go-tls", "go-clear", "lxd", "incus")
 _PRODUCT_DECK = ("go-tls",) * 5 + ("go-clear",) * 2 + ("lxd",) * 2 + ("incus",)
@@ -30,10 +33,19 @@ _VICTIMS = {
     "blackhole": _ONE,
 }
 SCENARIOS = ("none", *_VICTIMS, "rolling", "ending", "double")
-_SCENARIO_DECK = (*SCENARIOS, "kill")
+ADDRESS_FAULTS = ("address-changed", "virtual-address", "duplicate-address")
+"""The situations that work with every product and in all surroundings, and are part of the ordinary draw."""
+_SCENARIO_DECK = (*SCENARIOS, "kill", *ADDRESS_FAULTS)
 _ENDING = ("kill", "stop", "unplug", "hang", "drop", "partition", "blackhole")
 _COMBINED = ("kill", "unplug", "hang", "reject", "partition", "loss")
 _PAIRS = (("leader", "follower"), ("follower", "other-follower"), ("follower", "standby"), ("leader", "standby"))
+
+_SIZE_DECK = (1, 2, 3, 3, 3, 3, 4, 5, 6, 7)
+_ADDRESSING_DECK = ("ipv4", "ipv4", "ipv6", "ipv6", "names-ipv4", "names-ipv6")
+_LATENCY_DECK = (None, None, None, 20, 50, 100, 300, 700, 2000)
+_ARRIVAL_DECK = (3, 3, 15, 15, 15, 45, 130)
+_PROCESS_FAULTS = ("kill", "stop", "restart", "crashloop", "hang", "overload")
+_VOTERS = 3
 
 
 @dataclass(frozen=True)
@@ -64,6 +76,15 @@ class Plan:
     """How long the cluster runs before the captures, which shifts the fault against its periodic role adjustment."""
     lead_seconds: float
     """How long the captures run before the first fault."""
+    surroundings: Surroundings = Surroundings()  # noqa: RUF009 - it is frozen
+
+    @property
+    def roles(self) -> tuple[int, int]:
+        """How many voters and stand-bys the product appoints by default. Further members are spares."""
+        voters = _VOTERS if self.members >= _VOTERS else 1
+        if not self.product.startswith("go-"):
+            return voters, min(self.members - voters, 2)
+        return voters, min(self.members - voters, 3) if voters > 1 else 0
 
     @property
     def join_order(self) -> list[int]:
@@ -74,11 +95,15 @@ class Plan:
     def name(self) -> str:
         faults = "+".join(f"{step.kind}-{step.whom}" for step in self.steps) or "none"
         ending = "-ends" if self.scenario == "ending" else ""
-        return f"{self.seed:04}-{self.product}-{self.members}-{faults}{ending}"
+        name, around = f"{self.seed:04}-{self.product}-{self.members}-{faults}{ending}", self.surroundings
+        if around == Surroundings():
+            return name
+        latency = f"-{around.latency_ms}ms" if around.latency_ms else ""
+        return f"{name}-{around.addressing}{latency}{'-list' * around.has_member_list}-late{around.arrival_seconds}"
 
 
 def draw(seed: int, *, product: str | None = None, scenario: str | None = None, has_incus: bool = True) -> Plan:
-    """The plan of a seed. `product` and `scenario` override the draw;
+    """The plan of a seed, in the default surroundings. `product` and `scenario` override the draw.
 
     `healthy` draws no fault, CPU overload or noise, and `situation` one of the situations that are faults.
     Raises ValueError if a situation does not exist for the product.
@@ -89,16 +114,16 @@ def draw(seed: int, *, product: str | None = None, scenario: str | None = None, 
         scenario = _deal(names, seed)
     elif scenario == "healthy":
         scenario = _deal(("none", "none", "overload", *_situations(product, are_faults=False)), seed)
-    if scenario in SITUATIONS:
-        return _draw_situation(seed, scenario, product, has_incus)
-    chance = random.Random(f"plan {seed}")
-    drawn = _deal(_PRODUCT_DECK, seed)
     scenario = scenario or _deal(_SCENARIO_DECK, seed)
+    drawn = _deal([name for name in _PRODUCT_DECK if has_incus or name != "incus"], seed)
+    if scenario in SITUATIONS:
+        return _draw_situation(seed, scenario, product or (drawn if scenario in ADDRESS_FAULTS else None), has_incus)
+    chance = random.Random(f"plan {seed}")
     steps = _steps(scenario, seed, chance)
     needs_standby = any(step.whom == "standby" for step in steps)
     return Plan(
         seed=seed,
-        product=product or (drawn if has_incus or drawn != "incus" else "lxd"),
+        product=product or drawn,
         members=chance.choice((4, 5) if needs_standby else (3, 3, 3, 4, 5)),
         loaded=chance.random() < 0.5,
         scenario=scenario,
@@ -107,6 +132,50 @@ def draw(seed: int, *, product: str | None = None, scenario: str | None = None, 
         settle_seconds=chance.uniform(0, 12),
         lead_seconds=chance.uniform(10, 13),
     )
+
+
+def vary(plan: Plan) -> Plan:
+    """Draw the size of the cluster and the surroundings, each from a deck of its own and regardless of the fault.
+
+    Other situations than the address faults depend on the default surroundings, and keep them.
+    """
+    if plan.scenario in SITUATIONS and plan.scenario not in ADDRESS_FAULTS:
+        return plan
+    surroundings = Surroundings(
+        # Without TLS dqlite itself binds the address, which 1.11 can only for IPv4. LXD has no latency setting.
+        addressing="ipv4" if plan.product == "go-clear" else _deal(_ADDRESSING_DECK, plan.seed),
+        latency_ms=_deal(_LATENCY_DECK, plan.seed) if plan.product.startswith("go-") else None,
+        has_member_list=_deal((False, True), plan.seed),
+        arrival_seconds=_deal(_ARRIVAL_DECK, plan.seed),
+    )
+    members = max(_deal(_SIZE_DECK, plan.seed), _fewest_members(plan))
+    return replace(
+        plan,
+        members=members,
+        steps=tuple(replace(step, whom=_existing_role(step, members, plan)) for step in plan.steps),
+        watched=_deal(("leader", "victim", "any"), plan.seed),
+        lead_seconds=plan.lead_seconds + 2 * surroundings.heartbeat_seconds,
+        surroundings=surroundings,
+    )
+
+
+def _fewest_members(plan: Plan) -> int:
+    """The size of the smallest cluster that can have the faults of a plan."""
+    if plan.scenario == "double" or plan.scenario in ADDRESS_FAULTS:
+        return _VOTERS
+    return 1 if all(step.kind in _PROCESS_FAULTS for step in plan.steps) else 2
+
+
+def _existing_role(step: Step, members: int, plan: Plan) -> str:
+    """Replace a victim's role by the nearest one that a small cluster has."""
+    if step.whom == "all" or members > _VOTERS:
+        return step.whom
+    if members == _VOTERS:
+        substitute = "other-follower" if plan.steps[0].whom == "follower" else "follower"
+        return substitute if step.whom == "standby" else step.whom
+    # The only voter needs no network to lead, so network faults go to the other member.
+    is_at_leader = members == 1 or (step.whom.startswith("leader") and step.kind in _PROCESS_FAULTS)
+    return "leader" if is_at_leader else "non-voter"
 
 
 def _situations(product: str | None, *, are_faults: bool) -> list[str]:
@@ -129,7 +198,7 @@ def _draw_situation(seed: int, name: str, product: str | None, has_incus: bool) 
     )
 
 
-def _deal(deck: Sequence[str], seed: int) -> str:
+def _deal(deck: Sequence[_Card], seed: int) -> _Card:
     """Draw without replacement, so that any run of consecutive seeds has the proportions of the deck."""
     round_, position = divmod(seed - 1, len(deck))
     return random.Random(f"{deck} {round_}").sample(deck, len(deck))[position]

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from tests.drills import clock
 from tests.drills.causes import EXITS
+from tests.drills.checks import check_bystanders
 from tests.drills.faults import Saboteur
 from tests.drills.go_cluster import go_cluster
 from tests.drills.lxd_cluster import lxd_cluster
@@ -31,19 +32,18 @@ if TYPE_CHECKING:
     from tests.drills.plan import Plan
     from tests.drills.truth import Fault
 
-_LATE_SECONDS = 15
-"""Time from the first fault to the start of the late views."""
 _TARDY_SECONDS = 12
 """How long `live` may take to start, so that a late view still lasts long enough."""
 _LATE_VIEW_SECONDS = 30
-_AFTER_SECONDS = 48
-"""Minimum time from the first fault to the end of the recording."""
 _SETTLE_SECONDS = 15
 """Minimum time from the end of the last temporary fault to the end of every view."""
+_ELECTION_SECONDS = 6
+"""The longest default election timeout. The two times above grow by as much as a cluster's own exceeds it."""
+_START_SECONDS = 3
+"""How much longer than the late tcpdump views the recording lasts, because `live` takes time to start."""
 _LAST_POLL_SECONDS = 3
 _POLL_GAP_SECONDS = 5
 """A member that has not answered for longer begins a new claim."""
-_VOTERS = 3
 
 
 def record(plan: Plan, folder: Path) -> Truth:
@@ -68,6 +68,7 @@ class _Drill:
         self._chance = random.Random(f"victims {plan.seed}")
         self._watchers: list[tuple[Watcher, str, float]] = []
         """Each with its window and the time at which it began to capture."""
+        self._own_lists: dict[int, str | None] = {}
 
     def run(self, folder: Path) -> Truth:
         for host in self._network.hosts:  # one segment for each packet, as on a physical network
@@ -79,11 +80,15 @@ class _Drill:
             raise OSError("the roles changed before the fault")
         members, member_list = self._members(), self._cluster.save_member_list(folder)
         faults, views = self._capture(roles)
+        if self._plan.surroundings.has_member_list:
+            for view in views:
+                view.member_list = self._save_own_list(view.member, folder / member_list)
         if self._situation.name:
             for host in self._network.hosts:
                 (folder / f"at{host}.log.gz").write_bytes(gzip.compress(self._cluster.output(host).encode()))
             faults[0].confirmation = self._situation.confirm(faults[0])
         begin = min(view.begin for view in views)
+        check_bystanders(self._plan, self._cluster, faults, begin, max(view.end for view in views))
         return Truth(
             seed=self._plan.seed,
             product=self._plan.product,
@@ -93,6 +98,7 @@ class _Drill:
             faults=faults,
             claims=[claim for host in self._network.hosts for claim in _claims(host, self._cluster.answers(host))],
             views=views,
+            surroundings=self._plan.surroundings,
             member_list=member_list,
             failed_writes={str(host): self._failed_writes(host, begin) for host in self._network.hosts},
         )
@@ -118,23 +124,34 @@ class _Drill:
             undo.callback(finished.set)
             steps = zip(self._plan.steps, victims, strict=True)
             running = [(step, threads.submit(saboteur.run, step, hosts)) for step, hosts in steps]
-            clock.sleep_until(start + _LATE_SECONDS)
-            if self._has_stable_process(watched, saboteur.faults):
+            arrival = start + self._plan.surroundings.arrival_seconds
+            clock.sleep_until(arrival)
+            if self._has_stable_process(watched, victims, saboteur.faults):
                 self._watch(watched, "late", undo)
-                if time.time() > start + _LATE_SECONDS + _TARDY_SECONDS:
+                if time.time() > arrival + _TARDY_SECONDS:
                     raise TimeoutError("the late views began too late: the machine is too busy")
             for step, future in running:
                 if step.kind != "crashloop":
                     future.result()
-            settled = max((fault.end + _SETTLE_SECONDS for fault in saboteur.faults if fault.end), default=0)
-            clock.sleep_until(max(start + _AFTER_SECONDS, settled))
+            late = (arrival, self._end_of_late_views(arrival, saboteur.faults))
+            clock.sleep_until(late[1] + _START_SECONDS)
+            self._own_lists = {host: self._cluster.own_member_list(host, begin) for host in self._network.hosts}
             end = self._stop_watchers()
             clock.sleep_until(end + _LAST_POLL_SECONDS)
             self._check_survivors(saboteur.faults)
         for _, future in running:
             future.result()
-        late = (start + _LATE_SECONDS, max(start + _LATE_SECONDS + _LATE_VIEW_SECONDS, settled))
         return saboteur.faults, [*self._wire_views((begin, end), late), *self._process_views(watched, end)]
+
+    def _end_of_late_views(self, arrival: float, faults: list[Fault]) -> float:
+        ends = [arrival + _LATE_VIEW_SECONDS, *(fault.end + _SETTLE_SECONDS for fault in faults if fault.end)]
+        return max(ends) + max(2 * self._plan.surroundings.election_seconds - _ELECTION_SECONDS, 0)
+
+    def _save_own_list(self, host: int, earlier: Path) -> str:
+        """Save the list that the operator finds at a member, which may be out of date. Returns the file's name."""
+        path = earlier.with_name(f"at{host}.{earlier.name}")
+        path.write_text(self._own_lists[host] or earlier.read_text())
+        return path.name
 
     def _agreed_roles(self) -> Answer | None:
         """The leader's last answer, if every member has a role and all voters agree."""
@@ -142,13 +159,14 @@ class _Drill:
         if len(latest) < self._plan.members:
             return None
         roles = latest.get(latest[self._plan.join_order[0]].leader or 0)
-        if roles is None or (len(roles.voters), len(roles.standbys)) != (_VOTERS, self._plan.members - _VOTERS):
+        if roles is None or (len(roles.voters), len(roles.standbys)) != self._plan.roles:
             return None
         return roles if all(latest[voter].leader == roles.leader for voter in roles.voters) else None
 
     def _members(self) -> list[Member]:
+        network, port = self._network, self._cluster.port
         return [
-            Member(number=host, host=self._network.ip(host), port=self._cluster.port, id=id_, name=name)
+            Member(number=host, host=network.ip(host), port=port, id=id_, name=name, dns_name=network.dns_name(host))
             for host, (id_, name) in sorted(self._cluster.identities().items())
         ]
 
@@ -160,8 +178,9 @@ class _Drill:
             "follower": followers[:1],
             "other-follower": followers[1:],
             "followers": followers,
-            "leader-and-voter": [roles.leader, followers[0]],
+            "leader-and-voter": [roles.leader, *followers[:1]],
             "standby": self._shuffled(roles.standbys)[:1],
+            "non-voter": [host for host in self._network.hosts if host not in roles.voters][:1],
             "all": self._shuffled(self._network.hosts),
         }
 
@@ -175,13 +194,14 @@ class _Drill:
             return roles.leader
         if self._plan.watched == "victim" and victims:
             return victims[0][0]
-        return self._chance.choice([host for host in self._network.hosts if host != roles.leader])
+        return self._chance.choice([host for host in self._network.hosts if host != roles.leader] or [1])
 
-    def _has_stable_process(self, host: int, faults: list[Fault]) -> bool:
+    def _has_stable_process(self, host: int, victims: list[list[int]], faults: list[Fault]) -> bool:
         """Whether `live` can attach to a member: its process must not exit while `live` starts."""
         is_restarting = self._plan.scenario == "rolling" and not any(f.end and host in f.victims for f in faults)
-        is_crashing = any(fault.kind == "crashloop" and host in fault.victims for fault in faults)
-        return self._cluster.process(host) is not None and not is_restarting and not is_crashing
+        kinds = {step.kind for step, hosts in zip(self._plan.steps, victims, strict=True) if host in hosts}
+        is_exiting = "crashloop" in kinds or ("stop" in kinds and not faults)
+        return self._cluster.process(host) is not None and not is_restarting and not is_exiting
 
     def _watch(self, host: int, window: str, undo: ExitStack) -> None:
         """Without TLS the C library uses TCP itself, so `--process` alone would record no traffic."""

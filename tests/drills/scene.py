@@ -14,9 +14,9 @@ if TYPE_CHECKING:
     from tests.drills.truth import Fault, Truth, View
 
 Json = dict[str, Any]
-_LEAST_SECONDS = 10.0
-"""How long a fault must be observable: a few heartbeats, election timeouts and connection attempts."""
-_BEFORE_SECONDS = 3.0
+_LEAST_SECONDS, _LEAST_HEARTBEATS = 10.0, 6
+"""How long a fault must be observable: a few connection attempts, and a few heartbeats."""
+_BEFORE_SECONDS, _BEFORE_HEARTBEATS = 3.0, 3
 """How much healthy traffic a view needs to show that something stopped."""
 
 
@@ -47,6 +47,12 @@ class Scene:
         self.sees_process = view.source != "wire"
         self.is_cut_off = any(fault.kind in NETWORK for fault in self.faults_of(view.member))
         """Whether the vantage point has had a network fault, so that it cannot know the state of the others."""
+        self.knows_own_fault = bool(self.situation and self.is_cut_off and not self.situation.implicates_peers)
+        """Whether the vantage point's fault is of a kind that excuses no claim about its healthy peers."""
+        self.notice_seconds = max(_LEAST_SECONDS, _LEAST_HEARTBEATS * truth.surroundings.heartbeat_seconds)
+        """How long a leader needs to notice a change."""
+        self.campaign_seconds = max(self.notice_seconds, 2 * truth.surroundings.election_seconds + SLACK_SECONDS)
+        """How long a follower needs, which sends no request until its election timer expires."""
         self.now = last_packet or self._end_of_observation()
         """The time that `health` describes. A pcap file does not record how long tcpdump ran after its last packet."""
 
@@ -61,13 +67,20 @@ class Scene:
         return [fault for fault in self.faults if member in fault.victims and fault.start <= (until or self.view.end)]
 
     def sees_start(self, fault: Fault) -> bool:
-        return self.view.begin + _BEFORE_SECONDS <= fault.start
+        before = max(_BEFORE_SECONDS, _BEFORE_HEARTBEATS * self.truth.surroundings.heartbeat_seconds)
+        return self.view.begin + before <= fault.start
+
+    def outlasts_campaign(self, fault: Fault) -> bool:
+        begin, end = self._overlap(fault)
+        return end - begin >= self.campaign_seconds
 
     def lasts(self, fault: Fault, condition: Callable[[float], bool] = lambda _: True) -> bool:
         """Whether a condition holds for long enough while the fault is in effect and the view captures."""
-        begin, end = max(self.view.begin, fault.in_effect), min(self.view.end, fault.end or self.view.end)
-        holding = [moment for moment in moments(begin, end) if condition(moment)]
-        return bool(holding) and max(holding) - min(holding) >= _LEAST_SECONDS
+        holding = [moment for moment in moments(*self._overlap(fault)) if condition(moment)]
+        return bool(holding) and max(holding) - min(holding) >= self.notice_seconds
+
+    def _overlap(self, fault: Fault) -> tuple[float, float]:
+        return max(self.view.begin, fault.in_effect), min(self.view.end, fault.end or self.view.end)
 
     def servers(self, finding: Mapping[str, Any]) -> list[int]:
         return [member for name in finding.get("servers", ()) if (member := self.timeline.member(name))]

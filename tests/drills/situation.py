@@ -70,6 +70,8 @@ class Situation:
     impact: ClassVar[Impact] = Impact.NO_VOTE
     is_on_link: ClassVar[bool] = False
     """Whether it looks the same from both ends of a link, so that a victim may suspect its peers."""
+    implicates_peers: ClassVar[bool] = True
+    """With `is_on_link`: whether a victim's view may report its healthy peers as missing, or the leader as lost."""
     exits: ClassVar[bool] = False
     """Whether the victim's process exits or is restarted."""
     stops_writes: ClassVar[bool] = False
@@ -101,7 +103,7 @@ class Situation:
         """Called before the captures begin. The roles must stay as they are."""
 
     def inflict(self) -> None:
-        """Begin the situation, and return once it is in effect. The late views begin 15 s after the call."""
+        """Begin the situation, and return once it is in effect."""
 
     def undo(self) -> None:
         """Called `seconds` after `inflict` has returned."""

@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 import gzip
+import socket
 import struct
 from collections import Counter
+from contextlib import nullcontext
+from dataclasses import replace
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from raft_dissect.commands.exits import INTERNAL_ERROR
 from tests.drills import commands
-from tests.drills.plan import PRODUCTS, SCENARIOS, draw
+from tests.drills.checks import check_bystanders
+from tests.drills.cluster import Answer
+from tests.drills.plan import ADDRESS_FAULTS, PRODUCTS, SCENARIOS, draw, vary
 from tests.drills.scene import Output, Scene
+from tests.drills.score import Judged, passes
 from tests.drills.situations import SITUATIONS
-from tests.drills.truth import Claim, Fault, Member, Truth, View
+from tests.drills.truth import Claim, Fault, Member, Surroundings, Truth, View
 from tests.drills.verdict import Verdict, judge
 from tests.drills.views import extract
 
@@ -278,7 +285,7 @@ def test_a_late_view_is_cut_by_time(tmp_path: Path) -> None:
 def test_seeds_are_reproducible_and_cover_everything() -> None:
     plans = [draw(seed) for seed in range(1, 101)]
     assert plans == [draw(seed) for seed in range(1, 101)]
-    assert {plan.scenario for plan in plans} == set(SCENARIOS)
+    assert {plan.scenario for plan in plans} == {*SCENARIOS, *ADDRESS_FAULTS}
     assert Counter(plan.product for plan in plans) == dict(zip(PRODUCTS, (50, 20, 20, 10), strict=True))
     assert {plan.members for plan in plans} == {3, 4, 5}
 
@@ -294,7 +301,7 @@ def test_a_situation_is_named_by_its_own_kinds_and_other_warnings_are_false() ->
     assert verdict(truth, finding("write_failed", 2)).false == ["report: write_failed of 2 (not true of slow-link)"]
     assert verdict(truth, finding("lagging_follower", 3))[1:] == (
         ["slow-link of 2"],
-        ["report: lagging_follower of 3 (not true of slow-link)"],
+        ["report: lagging_follower of 3 (healthy)"],
     )
     assert verdict(truth, state="healthy", may_fail=1).false == ["health: healthy", "health: 1 may fail"]
 
@@ -332,9 +339,86 @@ def test_client_impact_is_accepted_only_while_clients_were_affected(kind: str) -
     assert not verdict(truth, still, at=2).false
 
 
-def test_situations_are_drawn_only_on_request() -> None:
+def test_other_situations_than_address_faults_are_drawn_only_on_request() -> None:
     seeds = range(1, len(SITUATIONS) + 1)
     faults = {name for name, situation in SITUATIONS.items() if situation.naming}
     assert {draw(seed, scenario="situation").scenario for seed in seeds} == faults
     assert {draw(seed, scenario="healthy").scenario for seed in seeds} == {"none", "overload", *SITUATIONS} - faults
-    assert {draw(seed).scenario for seed in seeds} <= set(SCENARIOS)
+    assert {draw(seed).scenario for seed in seeds} <= {*SCENARIOS, *ADDRESS_FAULTS}
+
+
+def test_each_fault_meets_all_surroundings() -> None:
+    plans = [vary(draw(seed, product="go-tls")) for seed in range(1, 2001)]
+    assert {plan.members for plan in plans} == set(range(1, 8))
+    for scenario in (*SCENARIOS, *ADDRESS_FAULTS):
+        drawn = [plan.surroundings for plan in plans if plan.scenario == scenario]
+        assert {each.addressing for each in drawn} == {"ipv4", "ipv6", "names-ipv4", "names-ipv6"}
+        assert {each.latency_ms for each in drawn} >= {None, 20, 2000}
+        assert {each.has_member_list for each in drawn} == {False, True}
+        assert {each.arrival_seconds for each in drawn} >= {3, 130}
+
+
+def test_a_small_cluster_has_the_victims_of_its_plan() -> None:
+    roles = {1: {"leader", "all"}, 2: {"leader", "non-voter", "all"}}
+    for plan in (vary(draw(seed)) for seed in range(1, 1001)):
+        victims = [step.whom for step in plan.steps]
+        assert len(set(victims)) == len(victims)
+        assert set(victims) <= roles.get(plan.members, set(victims))
+        assert "standby" not in victims or plan.roles[1] > 0
+
+
+@pytest.mark.parametrize("name", ["fd77::3", "[fd77::3]:9000", "fd77::103", "node3.lab.test", "node3.lab.test:9000"])
+def test_servers_are_recognised_by_ipv6_address_and_dns_name(name: str) -> None:
+    truth = drill(fault("kill", 2))
+    truth.members[2] = replace(truth.members[2], host="fd77::3", dns_name="node3.lab.test")
+    assert verdict(truth, finding("server_down") | {"servers": [name]}).blames_healthy
+    assert verdict(truth, finding("slow_follower", text=f"Server {name} is slow.")).blames_healthy
+
+
+def test_a_follower_holds_evidence_only_after_its_election_timeout() -> None:
+    truth = drill(fault("hang", 1, end=FAULT + 20))
+    assert verdict(truth, at=3).holds_evidence
+    assert not verdict(replace(truth, surroundings=Surroundings(latency_ms=1000)), at=3).holds_evidence
+
+
+def test_a_spare_neither_leaves_nor_sees_evidence() -> None:
+    assert not verdict(drill(fault("kill", 4))).holds_evidence
+    assert not verdict(failover("kill"), at=4).holds_evidence
+    assert verdict(drill(fault("kill", 4)), finding("server_down", 2)).blames_healthy
+
+
+def test_a_member_whose_address_changed_must_not_blame_its_peers() -> None:
+    truth = drill(fault("address-changed", 2))
+    assert verdict(truth, finding("server_unresponsive", 1), at=2).blames_healthy
+    assert verdict(truth, at=2, state="no_leader").false == ["health: no leader"]
+    assert not verdict(truth, finding("server_moved", 2), at=2).false
+
+
+@pytest.mark.parametrize(
+    ("missed", "false", "reason", "expected"),
+    [(30, 5, "health: healthy", True), (31, 0, "", False), (0, 6, "x", False), (0, 1, "x of 2 (healthy)", False)],
+)
+def test_thresholds(missed: int, false: int, reason: str, expected: bool) -> None:
+    verdicts = [Verdict(True, ["kill"] * (n < missed), [reason] * (n < false)) for n in range(1000)]
+    assert passes([Judged("", drill(), None, each) for each in verdicts]) == expected
+
+
+@pytest.mark.parametrize(
+    ("stall", "leader", "victims", "reason"),
+    [(0, 1, [2], None), (3, 1, [2], "stalled"), (0, 3, [2], "lost its leadership"), (0, None, [2, 3], None)],
+)
+def test_a_recording_with_a_fault_of_its_own_is_discarded(
+    stall: int, leader: int | None, victims: list[int], reason: str | None
+) -> None:
+    times = [time for time in range(BEGIN, END + 1) if not LATE < time <= LATE + stall]
+    answers = [Answer(time, 1 if time < LATE else leader, (1, 2, 3), ()) for time in times]
+    cluster = SimpleNamespace(network=SimpleNamespace(hosts=(1, 2, 3)), answers=lambda _: answers)
+    with pytest.raises(OSError, match=reason) if reason else nullcontext():
+        check_bystanders(draw(1, product="go-tls", scenario="kill"), cluster, [fault("kill", *victims)], BEGIN, END)
+
+
+def test_the_judge_resolves_only_the_names_of_the_recording() -> None:
+    with commands.resolving({"node1.lab.test": "fd77::1"}):
+        assert socket.getaddrinfo("node1.lab.test", 9000)[0][4][0] == "fd77::1"
+        with pytest.raises(socket.gaierror):
+            socket.getaddrinfo("localhost", 9000)

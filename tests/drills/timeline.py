@@ -13,7 +13,7 @@ from tests.drills.situations.field_faults import second_address
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
-    from tests.drills.truth import Claim, Fault, Truth
+    from tests.drills.truth import Claim, Fault, Member, Truth
 
 SLACK_SECONDS = 4.0
 """Members are polled, so their state is known only this precisely. A statement must be false for this long to count."""
@@ -36,25 +36,27 @@ def is_active(fault: Fault, moment: float) -> bool:
     return fault.start <= moment and (fault.end is None or moment < fault.end)
 
 
+def _aliases(member: Member) -> list[object]:
+    """All that the output may call a member. The link-local address follows from the MAC address."""
+    number = member.number
+    addresses = (member.host, second_address(number), second_address(number, 6), f"fe80::ff:fe00:{number}")
+    return [member.id, member.name, member.dns_name, f"node{number}", *addresses]
+
+
 class Timeline:
     def __init__(self, truth: Truth) -> None:
         self._truth = truth
         self._faults = [fault for fault in truth.faults if fault.kind not in _BY_IMPACT[Impact.NONE]]
-        self._numbers = {
-            str(alias): member.number
-            for member in truth.members
-            for alias in (member.id, member.name, member.host, second_address(member.number))
-            if alias is not None
-        }
+        self._numbers = {str(alias): member.number for member in truth.members for alias in _aliases(member) if alias}
         self._numbers |= {str(fault.new_id): fault.victims[0] for fault in truth.faults if fault.new_id}
 
     def member(self, name: object) -> int | None:
         """The member that an id, a name or an address in the output refers to."""
-        return self._numbers.get(str(name)) or self._numbers.get(str(name).rpartition(":")[0])
+        return self._numbers.get(str(name)) or self._numbers.get(str(name).rpartition(":")[0].strip("[]"))
 
     def mentioned(self, text: str) -> set[int]:
         """The members that a sentence names. Small ids are left out, because they look like any number."""
-        words = re.findall(r"\d+\.\d+\.\d+\.\d+|\d{10,}|node\d+", text)
+        words = re.findall(r"\d+\.\d+\.\d+\.\d+|f[de][0-9a-f]{2}:(?::[0-9a-f]+)+|\d{10,}|node\d+", text)
         return {number for word in words if (number := self.member(word))}
 
     def victims(self, moment: float, ignoring: Collection[str] = ()) -> set[int]:

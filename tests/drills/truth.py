@@ -12,7 +12,31 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from tests.support.rig.network import Addressing
+
 FILE_NAME = "truth.json"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Surroundings:
+    """The conditions of a drill that have nothing to do with its fault."""
+
+    addressing: Addressing = "ipv4"
+    latency_ms: int | None = None
+    """dqlite's network latency setting; None keeps its default timeouts."""
+    has_member_list: bool = False
+    """Whether the operator passes `--members`."""
+    arrival_seconds: int = 15
+    """Time from the first fault to the start of the late views."""
+
+    @property
+    def heartbeat_seconds(self) -> float:
+        return 1.5 * self.latency_ms / 1000 if self.latency_ms else 0.5
+
+    @property
+    def election_seconds(self) -> float:
+        """The election timeout. A voter campaigns after a random time between once and twice as long."""
+        return 15 * self.latency_ms / 1000 if self.latency_ms else 3.0
 
 
 @dataclass(kw_only=True)
@@ -22,6 +46,7 @@ class Member:
     port: int
     id: int
     name: str | None = None
+    dns_name: str | None = None
 
 
 @dataclass(kw_only=True)
@@ -60,10 +85,12 @@ class View:
     source: str
     """`wire` (tcpdump), `process` (`live --process`) or `process+wire` (with `-i` too)."""
     window: str
-    """`whole` begins before the first fault, `late` 15 s after it."""
+    """`whole` begins before the first fault, `late` when the operator arrives."""
     file: str
     begin: float
     end: float
+    member_list: str = ""
+    """The file that the operator passes to `--members`, if any."""
 
     @property
     def name(self) -> str:
@@ -80,6 +107,7 @@ class Truth:
     faults: list[Fault]
     claims: list[Claim]
     views: list[View]
+    surroundings: Surroundings = field(default_factory=Surroundings)
     member_list: str = ""
     """The file with the product's own member list, saved before the first fault."""
     failed_writes: dict[str, list[float]] = field(default_factory=dict)
@@ -95,4 +123,5 @@ class Truth:
         fields = json.loads((folder / FILE_NAME).read_text())
         for key, kind in (("members", Member), ("faults", Fault), ("claims", Claim), ("views", View)):
             fields[key] = [kind(**item) for item in fields[key]]
+        fields["surroundings"] = Surroundings(**fields.get("surroundings", {}))
         return cls(**fields)

@@ -21,6 +21,11 @@ class Verdict(NamedTuple):
     def is_named(self) -> bool:
         return self.holds_evidence and not self.missed
 
+    @property
+    def blames_healthy(self) -> bool:
+        """Whether a false statement is about a server without a fault, or warns of a cluster without one."""
+        return any(reason.endswith(("(healthy)", "in a healthy cluster")) for reason in self.false)
+
 
 def judge(scene: Scene, output: Output) -> Verdict:
     """Without a fault, the cause counts as named if `health` says that the cluster is healthy."""

@@ -91,7 +91,15 @@ class AsymmetricRoute(_Routing):
         faults.send_through_second_interface(self.cluster.network, self.plan.join_order[1])
 
 
-class AddressChanged(_Field):
+class _AddressFault(_Field):
+    """Works with every product and in all surroundings, so the kernels confirm it instead of the servers' logs."""
+
+    products = ("go-tls", "go-clear", "lxd", "incus")
+    is_on_link = True
+    implicates_peers = False
+
+
+class AddressChanged(_AddressFault):
     """microk8s 2689, lxd 10818: a follower's host gets a new address, and the configuration keeps the old one.
 
     The follower runs, and asks for votes from the new address. Wanted: it has moved, and is no fourth member.
@@ -100,13 +108,16 @@ class AddressChanged(_Field):
     name = "address-changed"
     naming = "server_moved"
     symptoms = f"server_gone {_CUT_OFF}"
-    is_on_link = True
 
     def inflict(self) -> None:
         faults.change_address(self.cluster.network, self.victim)
 
     def confirm(self, fault: Fault) -> str:
-        return self._lost_its_leader(fault)
+        network = self.cluster.network
+        entry = faults.neighbour(network, self.leader, self.victim)
+        if network.mac(self.victim) in entry and "REACHABLE" in entry:
+            raise OSError(f"member {self.victim} still responds at its address")
+        return f"the neighbour table of member {self.leader} has {entry!r}"
 
 
 class VirtualAddress(AddressChanged):
@@ -124,7 +135,7 @@ class VirtualAddress(AddressChanged):
         faults.move_virtual_address(self.cluster.network, self.victim, successor)
 
 
-class DuplicateAddress(_Field):
+class DuplicateAddress(_AddressFault):
     """lxd 15117: a copy of a virtual machine has the address of a follower, and resets the connections that it gets.
 
     Wanted: two hosts claim the address, with their MAC addresses. The follower is neither down nor restarting.
@@ -134,13 +145,14 @@ class DuplicateAddress(_Field):
     naming = "address_conflict"
     symptoms = f"connections_lost retransmissions lost_one_way {_CUT_OFF}"
     impact = Impact.INTERMITTENT
-    is_on_link = True
 
     def inflict(self) -> None:
         self.repeat(faults.duplicate_address(self.cluster.network, self.victim), 9)
 
     def confirm(self, fault: Fault) -> str:
-        return self._lost_its_leader(fault)
+        if not (resets := faults.resets_by_the_hub(self.cluster.network)):
+            raise OSError("the copy received no traffic")
+        return f"the copy sent {resets} resets"
 
     @classmethod
     def is_evident(cls, scene: Scene, fault: Fault) -> bool:

@@ -31,23 +31,41 @@ _ONE_WAY_SECONDS = 0.06
 _REMOVE, _EMPTY = 14, 8
 """The types of a request and of its response in dqlite's client protocol."""
 _DISCARD_PORT = 9
+_OVERRIDING_ADVERTISEMENT, _TARGET_MAC_OPTION = bytes.fromhex("88000000 20000000"), bytes.fromhex("0201")
+"""The parts of an unsolicited neighbour advertisement (RFC 4861, 4.4). The kernel adds the checksum."""
 
 
 def _run(network: Network, host: int, command: str) -> str:
     return subprocess.run([*network.command(host), *command.split()], check=True, capture_output=True, text=True).stdout
 
 
-def second_address(host: int) -> str:
+def second_address(host: int, version: int = 4) -> str:
     """An address in the cluster's subnet that no member listens at."""
-    return f"10.77.0.{100 + host}"
+    return f"10.77.0.{100 + host}" if version == 4 else f"fd77::{100 + host}"
+
+
+def _add_address(network: Network, host: int, address: str, *, has_subnet: bool = False) -> None:
+    subnet = {4: "/24", 6: "/64"}[network.version] if has_subnet else ""
+    flags = " nodad" if network.version == 6 else ""
+    _run(network, host, f"ip address add {address}{subnet} dev {BRIDGE if host == _HUB else EDGE}{flags}")
 
 
 def _announce(network: Network, host: int, address: str) -> None:
-    """Send a gratuitous ARP request, as keepalived and DHCP clients do."""
+    """Claim an address, as keepalived and DHCP clients do."""
+    interface = BRIDGE if host == _HUB else EDGE
     with network.socket(host, socket.AF_PACKET, socket.SOCK_RAW) as raw:
-        raw.bind((BRIDGE if host == _HUB else EDGE, 0))
-        mac, ip = raw.getsockname()[4], socket.inet_aton(address)
-        raw.send(b"\xff" * 6 + mac + struct.pack("!HHHBBH", 0x0806, 1, 0x0800, 6, 4, 1) + mac + ip + bytes(6) + ip)
+        raw.bind((interface, 0))
+        mac = raw.getsockname()[4]
+        if network.version == 4:  # a gratuitous ARP request
+            ip = socket.inet_aton(address)
+            raw.send(b"\xff" * 6 + mac + struct.pack("!HHHBBH", 0x0806, 1, 0x0800, 6, 4, 1) + mac + ip + bytes(6) + ip)
+            return
+    with network.socket(host, socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as raw:
+        raw.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, interface.encode())
+        raw.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
+        raw.bind((address, 0))
+        target = socket.inet_pton(socket.AF_INET6, address)
+        raw.sendto(_OVERRIDING_ADVERTISEMENT + target + _TARGET_MAC_OPTION + mac, ("ff02::1", 0))
 
 
 def connect_from_second_address(network: Network, host: int) -> None:
@@ -80,22 +98,33 @@ def send_through_second_interface(network: Network, host: int) -> None:
 
 def change_address(network: Network, host: int) -> None:
     """Replace the address of a host, as a new DHCP lease does."""
-    _run(network, host, f"ip -4 address flush dev {EDGE}")
-    _run(network, host, f"ip address add {second_address(host)}/24 dev {EDGE}")
-    _announce(network, host, second_address(host))
+    address = second_address(host, network.version)
+    _run(network, host, f"ip -{network.version} address flush dev {EDGE} scope global")
+    _add_address(network, host, address, has_subnet=True)
+    _announce(network, host, address)
 
 
 def move_virtual_address(network: Network, host: int, successor: int) -> None:
     """Move the address at which a member listens to another member's host, as a failover of keepalived does."""
     change_address(network, host)
-    _run(network, successor, f"ip address add {network.ip(host)}/32 dev {EDGE}")
+    _add_address(network, successor, network.ip(host))
     _announce(network, successor, network.ip(host))
 
 
 def duplicate_address(network: Network, host: int) -> Callable[[], None]:
-    """Give the hub the address of a member, and return a job that announces it. Peers believe the latest ARP packet."""
-    _run(network, _HUB, f"ip address add {network.ip(host)}/32 dev {BRIDGE}")
+    """Give the hub the address of a member, and return a job that announces it. Peers believe the latest claim."""
+    _add_address(network, _HUB, network.ip(host))
     return partial(_announce, network, _HUB, network.ip(host))
+
+
+def neighbour(network: Network, host: int, peer: int) -> str:
+    """A host's entry for the address of a peer in its ARP or neighbour table."""
+    return _run(network, host, f"ip neighbour show {network.ip(peer)}").strip()
+
+
+def resets_by_the_hub(network: Network) -> int:
+    names, values = (line.split() for line in _run(network, _HUB, "grep ^Tcp: /proc/net/snmp").splitlines())
+    return int(values[names.index("OutRsts")])
 
 
 def forget_connections(network: Network, host: int, port: int) -> None:

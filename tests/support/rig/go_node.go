@@ -43,6 +43,7 @@ const rows = 1000 // that `pace` overwrites in turn, so that the database does n
 var (
 	latency   = flag.Duration("latency", 100*time.Millisecond, "1/15 of the election timeout; 0 keeps dqlite's default")
 	lease     = flag.Duration("lease", 0, "renew a lease at this interval, and log the writes, the leader and the roles")
+	polling   = flag.Duration("poll", 500*time.Millisecond, "with -lease: how often the leader and the roles are logged")
 	own       = flag.String("certificate", "", "use this certificate and key instead of the argument")
 	trust     = flag.String("trust", "", "trust the certificates in this file instead of the node's own")
 	version   = flag.String("tls", "1.3", "the highest version of TLS: 1.2 or 1.3")
@@ -126,7 +127,7 @@ func stopOnSignal(node *app.App) {
 
 // Log the leader and the roles that this node knows. The connection is local, so it adds no network traffic.
 func poll(node *app.App, journal io.Writer) {
-	for range time.Tick(500 * time.Millisecond) {
+	for range time.Tick(*polling) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		if local, err := node.Client(ctx); err == nil {
 			leader, leaderErr := local.Leader(ctx)

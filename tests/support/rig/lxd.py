@@ -27,13 +27,15 @@ if TYPE_CHECKING:
 
     from typing_extensions import Self
 
+    from tests.support.rig.network import Addressing
+
 _PROGRAMS = ("lxd", "lxc", "ip", "unshare", "dnsmasq")
 _PACKAGES = "lxd lxd-client dnsmasq-base iproute2"
 PORT = 8443
 _POLL_SECONDS = 0.1
 _FIRST = """\
 config:
-  core.https_address: {address}
+  core.https_address: "{address}"
   images.auto_update_interval: "0"
 cluster:
   server_name: node{host}
@@ -42,7 +44,7 @@ cluster:
 _OTHER = """\
 cluster:
   enabled: true
-  server_address: {address}
+  server_address: "{address}"
   cluster_token: {token}
   member_config: []
 """
@@ -66,13 +68,25 @@ class Member(NamedTuple):
     is_standby: bool
 
 
+def members_by_host(member_list: Sequence[dict[str, Any]]) -> dict[int, Member]:
+    return {
+        int(member["server_name"].removeprefix("node")): Member(
+            is_online=member["status"] == "Online",
+            is_leader="database-leader" in member["roles"],
+            is_voter="database" in member["roles"],
+            is_standby="database-standby" in member["roles"],
+        )
+        for member in member_list
+    }
+
+
 class LxdCluster:
     """Daemons 1, 2, 3 and so on, each on a host of an isolated network, as are all clients."""
 
-    def __init__(self, hosts: Sequence[int] = (1, 2, 3)) -> None:
+    def __init__(self, hosts: Sequence[int] = (1, 2, 3), addressing: Addressing = "ipv4") -> None:
         """`hosts` join in this order; the first one creates the cluster."""
         self.hosts = hosts
-        self.network = Network()
+        self.network = Network(addressing=addressing)
         self.program = f"lxd{os.getpid()}"
         """The unique name of its processes."""
         self._daemons: dict[int, subprocess.Popen[bytes]] = {}
@@ -102,14 +116,15 @@ class LxdCluster:
         for host in others:
             token = self.client(first, "cluster", "add", f"node{host}", "--quiet").split()[-1]
             self._initialise(host, _OTHER.format(address=self.address(host), token=token))
-        wait_for("three voters", lambda: sum(member.is_voter for member in self.members(first).values()) == 3)
+        voters = 3 if len(self.hosts) >= 3 else 1
+        wait_for("the voters", lambda: sum(member.is_voter for member in self.members(first).values()) == voters)
 
     def _kill_all(self) -> None:
         for host in list(self._daemons):
             self.kill(host)
 
     def address(self, host: int) -> str:
-        return f"{self.network.ip(host)}:{PORT}"
+        return self.network.endpoint(host, PORT)
 
     def process(self, host: int) -> int:
         """The process id of a daemon."""
@@ -182,16 +197,11 @@ class LxdCluster:
 
     def members(self, host: int, timeout: float = 60) -> dict[int, Member]:
         """The members by host, according to one of them."""
-        members = self.request(host, "GET", "/1.0/cluster/members?recursion=1", timeout=timeout)
-        return {
-            int(member["server_name"].removeprefix("node")): Member(
-                is_online=member["status"] == "Online",
-                is_leader="database-leader" in member["roles"],
-                is_voter="database" in member["roles"],
-                is_standby="database-standby" in member["roles"],
-            )
-            for member in members
-        }
+        return members_by_host(self.member_list(host, timeout))
+
+    def member_list(self, host: int, timeout: float = 60) -> list[dict[str, Any]]:
+        """What `lxc cluster list --format json` prints on a host."""
+        return self.request(host, "GET", "/1.0/cluster/members?recursion=1", timeout=timeout)
 
     def leader(self, host: int) -> int | None:
         """The leader's host, according to one of the members."""

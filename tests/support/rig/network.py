@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import itertools
 import os
+import shutil
 import socket
 import struct
 import subprocess
@@ -14,7 +15,7 @@ from contextlib import ExitStack
 from fcntl import ioctl
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from tests.support.rig.capturing import Capture
 from tests.support.rig.needs import has_iptables
@@ -33,6 +34,10 @@ CLONE_NEWNET = 0x40000000
 SIOCETHTOOL = 0x8946
 ETHTOOL_SET_TX_CHECKSUM = 0x17
 
+Addressing = Literal["ipv4", "ipv6", "names-ipv4", "names-ipv6"]
+"""How servers address each other: by IP address, or by a DNS name that resolves to one."""
+
+_MAX_HOST = 200
 _numbers = itertools.count(1)
 
 
@@ -44,8 +49,11 @@ class Network:
     if there is a bridge.
     """
 
-    def __init__(self, *, switched: bool = False, seed: int = 0) -> None:
+    def __init__(self, *, switched: bool = False, seed: int = 0, addressing: Addressing = "ipv4") -> None:
         """With `switched`, join the hosts by a switch whose random choices are seeded with `seed`."""
+        self.version = 6 if addressing.endswith("ipv6") else 4
+        """The IP version that the servers use. Every host has an address of both."""
+        self._has_names = addressing.startswith("names")
         self._prefix = f"raft-{os.getpid()}-{next(_numbers)}"
         self.hub = f"{self._prefix}-hub"
         """The name of the namespace through which all packets pass."""
@@ -91,12 +99,21 @@ class Network:
         """The interface in the hub that a host is connected to."""
         return f"veth{host}"
 
-    def ip(self, host: int, version: int = 4) -> str:
-        """The address of a host."""
+    def ip(self, host: int, version: int | None = None) -> str:
+        """The address of a host; by default the one that its server uses."""
         number = host or 254
         if host in self._routers:
             return f"10.78.{host}.{host}"
-        return f"10.77.0.{number}" if version == 4 else f"fd77::{number:x}"
+        return f"10.77.0.{number}" if (version or self.version) == 4 else f"fd77::{number:x}"
+
+    def dns_name(self, host: int) -> str | None:
+        """The name by which a host is addressed; None in a network without names."""
+        return f"node{host}.lab.test" if self._has_names else None
+
+    def endpoint(self, host: int, port: int) -> str:
+        """The address of a port, in the form that configurations have it."""
+        literal = self.ip(host) if self.version == 4 else f"[{self.ip(host)}]"
+        return f"{self.dns_name(host) or literal}:{port}"
 
     @staticmethod
     def mac(host: int) -> str:
@@ -114,7 +131,7 @@ class Network:
         self._ip(
             namespace,
             [
-                f"address add {self.ip(host)}/24 dev {EDGE}",
+                f"address add {self.ip(host, 4)}/24 dev {EDGE}",
                 f"address add {self.ip(host, 6)}/64 dev {EDGE} nodad",
                 f"link set {EDGE} up",
             ],
@@ -194,6 +211,11 @@ class Network:
             return
         for version, program in ((4, "iptables"), (6, "ip6tables")):
             self._run(destination, program, "-A", "INPUT", "-s", self.ip(source, version), "-j", "DROP")
+        if self.version == 6:  # neighbour discovery passes, as ARP does
+            for kind in ("neighbour-solicitation", "neighbour-advertisement"):
+                self._run(
+                    destination, "ip6tables", "-I", "INPUT", "-p", "icmpv6", "--icmpv6-type", kind, "-j", "ACCEPT"
+                )
 
     def unplug(self, host: int) -> None:
         """Make a host vanish permanently, as if switched off: it answers nothing, not even ARP.
@@ -206,7 +228,7 @@ class Network:
 
     def firewall(self, host: int, *rule: str, chain: str = "INPUT") -> None:
         """Add an iptables rule to a host, such as `"-p", "tcp", "--dport", "9000", "-j", "REJECT"`."""
-        self._run(host, "iptables", "-A", chain, *rule)
+        self._run(host, "iptables" if self.version == 4 else "ip6tables", "-A", chain, *rule)
 
     def redirect(self, host: int, port: int, inside: int) -> None:
         """Redirect a host's outgoing connections to `port` to the port `inside` on its own loopback interface."""
@@ -234,6 +256,18 @@ class Network:
         _run("ip", "netns", "add", namespace)
         undo.callback(_run, "ip", "netns", "delete", namespace)
         self._ip(namespace, ["link set lo up"])
+        if self._has_names:
+            self._make_resolver(namespace, undo)
+
+    def _make_resolver(self, namespace: str, undo: ExitStack) -> None:
+        """Resolve names through a hosts file alone. `ip netns exec` mounts these files over those in /etc."""
+        folder = Path("/etc/netns", namespace)
+        folder.mkdir(parents=True)
+        undo.callback(shutil.rmtree, folder)
+        names = "".join(f"{self.ip(host)} {self.dns_name(host)}\n" for host in range(1, _MAX_HOST + 1))
+        (folder / "hosts").write_text(f"127.0.0.1 localhost\n{names}")
+        (folder / "nsswitch.conf").write_text("passwd: files\ngroup: files\nhosts: files\n")
+        (folder / "resolv.conf").write_text("nameserver 127.0.0.1\n")
 
     def _make_bridges(self) -> None:
         lines = []
@@ -242,7 +276,7 @@ class Network:
                 f"link add {name} type bridge stp_state 0 forward_delay 0 mcast_snooping 0",
                 f"link set {name} up",
             ]
-        lines.append(f"address add {self.ip(0)}/24 dev {BRIDGE}")
+        lines.append(f"address add {self.ip(0, 4)}/24 dev {BRIDGE}")
         lines.append(f"address add {self.ip(0, 6)}/64 dev {BRIDGE} nodad")
         self._ip(self.hub, lines)
 

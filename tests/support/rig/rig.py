@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
     from typing_extensions import Self
 
+    from tests.support.rig.network import Addressing
     from tests.support.rig.servers import Record
 
 PORT = 9000
@@ -36,9 +37,9 @@ class Rig(Generic[AnyProgram]):
     `network` exists from the start of the `with` block, so that a capture can start before the first server.
     """
 
-    def __init__(self, *, switched: bool = False, seed: int = 0) -> None:
+    def __init__(self, *, switched: bool = False, seed: int = 0, addressing: Addressing = "ipv4") -> None:
         """The arguments are those of `Network`."""
-        self.network = Network(switched=switched, seed=seed)
+        self.network = Network(switched=switched, seed=seed, addressing=addressing)
         self.servers: dict[int, AnyProgram] = {}
         """The servers by id, including killed ones."""
         self._ports: dict[int, int] = {}
@@ -58,7 +59,7 @@ class Rig(Generic[AnyProgram]):
 
     def address(self, id_: int) -> str:
         """Where a server listens, in the form that configurations have it."""
-        return f"{self.network.ip(id_)}:{self._ports.get(id_, PORT)}"
+        return self.network.endpoint(id_, self._ports.get(id_, PORT))
 
     def kill(self, id_: int) -> None:
         """End a server with SIGKILL."""
