@@ -10,6 +10,7 @@ from tests.drills.causes import CAUSE_KINDS, CLIENT_KINDS, ELECTION_KINDS, NETWO
 from tests.drills.evidence import evident_faults
 from tests.drills.false_clients import false_client_claims, false_writes
 from tests.drills.false_events import false_event, latest_cause
+from tests.drills.plan import ADDRESS_FAULTS
 from tests.drills.timeline import DEGRADING, INTERMITTENT, SLACK_SECONDS, STILL_SENDING, is_active, moments
 
 if TYPE_CHECKING:
@@ -90,9 +91,15 @@ def _is_unhealthy(scene: Scene) -> bool:
     """A situation rules out `healthy` where it is evident, and a failed voter rules it out in every view."""
     timeline, recent = scene.timeline, _recent(scene)
     is_open = any(all(is_active(fault, moment) for moment in recent) for fault in evident_faults(scene))
-    if scene.situation and not scene.situation.may_be_healthy and is_open:
+    if scene.situation and not scene.situation.may_be_healthy and is_open and not _was_replaced(scene):
         return True
     return all(timeline.victims(moment, DEGRADING) & {*timeline.roles(moment).voters} for moment in recent)
+
+
+def _was_replaced(scene: Scene) -> bool:
+    """Whether the victim of an address fault has lost its vote, so that it counts no more than a stopped spare."""
+    fault = scene.faults[0]
+    return fault.kind in ADDRESS_FAULTS and fault.victims[0] not in scene.timeline.roles(scene.now).voters
 
 
 def _is_over(scene: Scene) -> bool:
