@@ -53,7 +53,7 @@ CAUSE_KINDS = frozenset(
     {"server_moved", "two_hosts", "own_address"}.union(*(cause.naming | cause.symptoms for cause in _BASIC.values()))
 )
 """Findings that attribute a cause to a server or a link."""
-NO_QUORUM_KINDS = frozenset({"no_leader", "peers_down"})
+NO_QUORUM_KINDS = frozenset({"no_leader", "no_quorum", "no_election", "peers_down"})
 ELECTION_KINDS = NO_QUORUM_KINDS | {"election_storm", "vain_candidate", "restless_leadership", "failed_transfer"}
 """Findings that may describe healthy servers while the cluster lacks a steady leader."""
 CONSEQUENCE_KINDS = frozenset({"stale_clients", "writes_failing"})

@@ -50,6 +50,10 @@ def _had_steady_leader(scene: Scene) -> bool:
     return leader is not None and not scene.faults_of(leader)
 
 
+def _always_had_quorum(scene: Scene) -> bool:
+    return all(scene.timeline.tolerance(moment, ()) >= 0 for moment in moments(scene.view.begin, scene.view.end))
+
+
 def _may_miss_leader(scene: Scene) -> bool:
     return scene.is_cut_off and not scene.knows_own_fault
 
@@ -63,12 +67,22 @@ def _in_finding(scene: Scene, finding: Json, until: float | None = None) -> Iter
     yield from false_client_claims(scene, finding, until)
     if scene.situation and scene.situation.refuted and re.search(scene.situation.refuted, finding.get("text", "")):
         yield f"{kind} matches {scene.situation.refuted}"
-    if not is_alarm or (kind in ELECTION_KINDS and not _had_steady_leader(scene)):
+    if is_alarm:
+        yield from _in_alarm(scene, finding)
+
+
+def _in_alarm(scene: Scene, finding: Json) -> Iterator[str]:
+    kind = finding["kind"]
+    if kind == "no_quorum" and not _may_miss_leader(scene) and _always_had_quorum(scene):
+        yield "no_quorum, although a majority never failed"
+    if kind in ELECTION_KINDS and not _had_steady_leader(scene):
         return
+    if kind == "leader_silent" and (scene.faults_of(scene.view.member) or not _had_steady_leader(scene)):
+        return  # it states a pause, and leaves open whether the leader, the network or the observer caused it
     if not scene.faults:
         yield f"{kind} in a healthy cluster"
-    elif kind == "no_leader" and not _may_miss_leader(scene):
-        yield "no_leader, although the leader never changed"
+    elif kind in ("no_leader", "no_election") and not _may_miss_leader(scene):
+        yield f"{kind}, although the leader never changed"
     elif not scene.situation and kind in SITUATION_KINDS and finding.get("caused_by") is None:
         yield f"{kind} as the cause of {scene.faults[0].kind}"
     elif scene.situation and kind not in CAUSE_KINDS | CLIENT_KINDS:

@@ -23,6 +23,9 @@ if TYPE_CHECKING:
     from tests.drills.truth import Fault
 
 _LAST_SECONDS = 10
+_WITH_CAUSES = ("no_leader", "no_quorum")
+"""Findings that list the missing servers as their effects."""
+_SILENCING = ("unplug", "partition", "blackhole")
 
 
 def misses(scene: Scene, evident: Sequence[Fault], output: Output) -> Iterator[str]:
@@ -43,7 +46,9 @@ def _names(scene: Scene, fault: Fault, finding: Json) -> bool:
         return sees_own_exit(scene, fault)
     accepted, patterns = _accepted(scene, fault)
     effects = [
-        effect for effect in finding["effects"] if finding["kind"] == "no_leader" or effect["kind"] in CONSEQUENCE_KINDS
+        effect
+        for effect in finding["effects"]
+        if finding["kind"] in _WITH_CAUSES or effect["kind"] in CONSEQUENCE_KINDS
     ]
     has_kind = bool(accepted & {finding["kind"], *(effect["kind"] for effect in effects)})
     has_words = finding["kind"] in NO_QUORUM_KINDS and any(re.search(words, finding["text"]) for words in patterns)
@@ -62,7 +67,8 @@ def _accepted(scene: Scene, fault: Fault) -> tuple[set[str], list[str]]:
     """The kinds and the wordings that name a fault in a view."""
     causes = [CAUSES[fault.kind]]
     is_only_silence = fault.kind == "blackhole" and (fault.mutual or scene.view.member in fault.victims)
-    if is_only_silence or (not scene.sees_wire and fault.kind not in EXITS and not scene.situation):
+    is_either_end = len(scene.truth.members) == 2 and fault.kind in _SILENCING  # no third host decides whose it is
+    if is_only_silence or is_either_end or (not scene.sees_wire and fault.kind not in EXITS and not scene.situation):
         causes.append(UNRESPONSIVE)
     kinds = {kind for cause in causes for kind in cause.naming}
     if fault.kind in ("kill", "stop") and fault.end is not None:

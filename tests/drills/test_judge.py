@@ -422,3 +422,10 @@ def test_the_judge_resolves_only_the_names_of_the_recording() -> None:
         assert socket.getaddrinfo("node1.lab.test", 9000)[0][4][0] == "fd77::1"
         with pytest.raises(socket.gaierror):
             socket.getaddrinfo("localhost", 9000)
+
+
+def test_a_lost_quorum_and_a_silent_leader_need_a_fault_that_explains_them() -> None:
+    assert not verdict(quorum_lost(), finding("no_quorum", 2, 3)).false
+    assert verdict(failover("kill"), finding("no_quorum", 1), at=2).false
+    assert not verdict(drill(fault("hang", 2)), finding("leader_silent", 1), at=2).false
+    assert verdict(drill(fault("hang", 2)), finding("leader_silent", 1), at=3).blames_healthy
