@@ -34,7 +34,7 @@ def analyze_directories(paths: Sequence[str | os.PathLike[str]], library: Librar
     comparison = compare(assessments) if paths or len(assessments) == 1 else Comparison()
     reports = tuple(map(_report, assessments))
     return DiskReport(
-        state=_state([*comparison.findings, *(finding for report in reports for finding in report.findings)]),
+        state=_worst([_state(comparison.findings), *(report.state for report in reports)]),
         directories=reports,
         newest=comparison.newest,
         same_cluster=comparison.same_cluster,
@@ -59,7 +59,10 @@ def _by_severity(findings: Iterable[DiskFinding]) -> tuple[DiskFinding, ...]:
 
 
 def _state(findings: Iterable[DiskFinding]) -> DiskState:
-    states = {KINDS[finding.kind].state for finding in findings}
+    return _worst([KINDS[finding.kind].state for finding in findings])
+
+
+def _worst(states: Sequence[DiskState]) -> DiskState:
     return "damaged" if "damaged" in states else "unknown" if "unknown" in states else "sound"
 
 

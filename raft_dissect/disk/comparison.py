@@ -66,6 +66,9 @@ def compare(assessments: Sequence[Assessment]) -> Comparison:
         return Comparison()
     best = max(candidates, key=lambda candidate: candidate.rank)
     others = [(other, _overlap(best.log, other.log)) for other in candidates if other is not best]
+    is_changing = any(assessment.directory.is_in_use for assessment in assessments)
+    if is_changing and any(overlap.is_conflict for _, overlap in others):
+        return Comparison()  # a segment that was renamed during the read shifts the indexes of the open ones
     verdicts = {other.path: _is_same_cluster(best, other, overlap) for other, overlap in others}
     if foreign := [path for path, verdict in verdicts.items() if verdict is False]:
         finding = DiskFinding(

@@ -158,7 +158,7 @@ class DiskReport(NamedTuple):
     """The result of `disk`."""
 
     state: DiskState
-    """`damaged` if any finding implies it, else `unknown` if any finding implies that, else `sound`."""
+    """The worst state of the directories and of the comparison: `damaged`, then `unknown`, then `sound`."""
     directories: tuple[DirectoryReport, ...]
     newest: tuple[str, ...]
     """The paths with the newest log by Raft's rule, after any start or repair. Empty if it cannot be determined."""

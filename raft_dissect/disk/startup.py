@@ -76,7 +76,9 @@ def likely_library(directory: Directory) -> Library:
     """The library that most likely runs on a directory."""
     if LOCK in directory.files:
         return "dqlite"
-    return "cowsql" if "incus" in directory.path.split("/") else "raft"
+    # Only cowsql/raft writes uncompressed snapshots by default.
+    is_uncompressed = any(snapshot.data.state == "uncompressed" for snapshot in directory.snapshots())
+    return "cowsql" if is_uncompressed or "incus" in directory.path.split("/") else "raft"
 
 
 def is_first_server(member: Member | None) -> bool:
