@@ -8,6 +8,7 @@ import lzma
 import re
 import sqlite3
 import ssl
+import tarfile
 from contextlib import closing
 from functools import cache
 from itertools import islice
@@ -25,7 +26,7 @@ from raft_dissect.streams.segments import Segment, decode_segment
 from raft_dissect.values import Packet, ProcessEventKind
 from raft_dissect.wire import dqlite
 from tests.fuzz.mutators import PROCESS, Frame, decode, encode, payload_offset
-from tests.support.build import canary_packets
+from tests.support.build import canary_packets, directories
 from tests.support.build.canaries import Canaries
 from tests.support.paths import CERTIFICATE, PCAPS, TEST_DATA
 
@@ -209,3 +210,35 @@ def key_logs() -> Iterator[bytes]:
     for path in PCAPS.glob("*.keys"):
         lines = "".join(path.read_text().splitlines(keepends=True)[:5])
         yield from (lines.encode(), lines.encode("utf-16"))
+
+
+def _directory_files() -> Iterator[dict[str, bytes]]:
+    """Pairs of members of go-dqlite and of LXD, with every kind of file."""
+    build = directories
+    log = build.closed(6, build.commands(2, 3)) | build.opened(1, [build.change(2, 1, 2), *build.commands(2, 2)])
+    first = build.member(1, term=2) | build.metadata(2, version=2) | build.snapshot(1, 4, 1, 2, 3) | log
+    recovered = build.member(2) | build.closed(6, [build.change(1, 2)]) | {"join": b""}
+    plain = build.member(2) | build.snapshot(1, 3, 1, 2, 3, compressed=False, content=bytes(16))
+    for second in (recovered, plain):
+        yield {f"{folder}/{name}": files[name] for folder, files in (("a", first), ("b", second)) for name in files}
+    with TemporaryDirectory() as folder, closing(sqlite3.connect(Path(folder, "db"))) as db:
+        db.executescript(
+            "PRAGMA page_size = 512; CREATE TABLE raft_nodes (id INTEGER PRIMARY KEY, address, role, name);"
+            "CREATE TABLE config (id INTEGER PRIMARY KEY, key, value);"
+            "INSERT INTO raft_nodes VALUES (1, '10.0.0.1:9000', 0, 'a');"
+            "INSERT INTO config VALUES (1, 'cluster.https_address', '10.0.0.1:9000')"
+        )
+        local = Path(folder, "db").read_bytes()
+    yield {f"a/global/{name}": first[name] for name in first if not name.endswith(".yaml")} | {"a/local.db": local}
+
+
+def data_directories() -> Iterator[bytes]:
+    for files in _directory_files():
+        joined = TURN.join(name.encode() + b"\n" + content for name, content in files.items())
+        yield from (joined + TURN, joined + TURN + b"\n")
+
+
+def data_archives() -> Iterator[bytes]:
+    for files, format_ in zip(_directory_files(), (tarfile.GNU_FORMAT, tarfile.PAX_FORMAT) * 2, strict=False):
+        archive = directories.archive(files, prefix="long" * 30 + "/", format_=format_)
+        yield from (archive, gzip.compress(archive))

@@ -5,12 +5,13 @@ from __future__ import annotations
 import io
 import json
 import os
-from contextlib import contextmanager, redirect_stderr, redirect_stdout, suppress
+import re
+from contextlib import ExitStack, contextmanager, redirect_stderr, redirect_stdout, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
-from unittest.mock import patch
+from unittest.mock import ANY, patch
 
 from raft_dissect import Dissection, cli, wire
 from raft_dissect.capture import CaptureError, open_capture
@@ -203,6 +204,30 @@ def _commands(*lines: str) -> Callable[[bytes], None]:
     return run
 
 
+_DISK = ("disk IN", "disk IN --json --library cowsql")
+
+
+def data_directory(data: bytes) -> None:
+    """Files, each with its path on its first line. In inputs of even length, every batch's checksums match."""
+    with TemporaryDirectory() as folder, ExitStack() as patches:
+        for part in data.split(seeds.TURN):
+            path, _, content = part.partition(b"\n")
+            if re.fullmatch(rb"[ab]/(global/)?\w[\w.-]{0,80}", path) and not path.endswith(b"/global"):
+                file = Path(folder, path.decode())
+                file.parent.mkdir(parents=True, exist_ok=True)
+                file.write_bytes(content)
+        patches.enter_context(patch("raft_dissect.disk.host.other_processes", list))
+        if len(data) % 2 == 0:
+            patches.enter_context(patch("raft_dissect.disk.segments._mirrored_word", lambda _: ANY))
+        for line in _DISK:
+            _run_command(line.replace("IN", folder).split())
+
+
+def data_archive(data: bytes) -> None:
+    with patch("tarfile.calc_chksums", lambda _: [ANY]):  # mutated headers would otherwise all be rejected
+        _commands(*_DISK)(data)
+
+
 TARGETS = {
     "capture_file": Target(capture_file, seeds.capture_files, 4096, weight=2),
     "headers": Target(headers, seeds.single_packets, 400),
@@ -217,6 +242,8 @@ TARGETS = {
     "sqlite_page": Target(sqlite_page, seeds.sqlite_pages, 4096),
     "key_log": Target(key_log, seeds.key_logs, 4096),
     "member_file": Target(member_file, seeds.member_files, 4096),
+    "data_directory": Target(data_directory, seeds.data_directories, 60_000, weight=2),
+    "data_archive": Target(data_archive, seeds.data_archives, 42_000),
     "process_file": Target(
         _commands("report IN", "events IN IN", "anonymize IN OUT.pcapng"),
         seeds.process_captures,
@@ -279,5 +306,7 @@ PURE_PYTHON = (
     "sqlite_page",
     "key_log",
     "member_file",
+    "data_directory",
+    "data_archive",
 )
 """The targets that reach no compiled module, so that sanitizers have nothing to check."""

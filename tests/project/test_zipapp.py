@@ -62,6 +62,11 @@ def test_it_prints_what_the_installed_program_prints(pyz: Path, arguments: str) 
     assert done.stdout
 
 
+def test_it_reads_data_directories(pyz: Path) -> None:
+    done = bare(pyz, "disk", "members.tar.xz")
+    assert (done.returncode, done.stdout) == (1, run("disk", "members.tar.xz").out), done.stderr
+
+
 def test_it_uses_its_bytecode(pyz: Path) -> None:
     loaded = re.findall(r"code object from '?(.*?)'?$", bare(pyz, "--version", options=("-v",)).stderr, re.MULTILINE)
     assert {Path(path).suffix for path in loaded if path.startswith(str(pyz))} == {".pyc"}
