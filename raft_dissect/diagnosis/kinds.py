@@ -109,6 +109,13 @@ KINDS: dict[str, Kind] = {
         tracks_end=True,
         topics=("quorum", "elections", "logs"),
     ),
+    "no_quorum": Kind(
+        "too many voters were missing for the leader to commit writes, but they returned before it stepped down",
+        leaderless.lost_quorums,
+        (*_ABSENCES, "server_restarted", "connections_lost", *_CLIENT_EFFECTS),
+        tracks_end=True,
+        topics=("quorum", "logs"),
+    ),
     "restart_loop": Kind(
         "a server is in a restart loop",
         restarts.restart_loops,
@@ -160,6 +167,7 @@ KINDS: dict[str, Kind] = {
         blocked.blocked_links,
         (
             "no_leader",
+            "no_quorum",
             "election_storm",
             "restless_leadership",
             "log_truncated",

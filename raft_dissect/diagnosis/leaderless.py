@@ -6,7 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.intervals import between
-from raft_dissect.cluster.state.quorum import quorum
+from raft_dissect.cluster.state.quorum import quorum, shortages
 from raft_dissect.cluster.thresholds import RECONNECT_NS
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
 from raft_dissect.diagnosis.peers import describe
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import Absence, AbsenceKind, ClusterFacts, Leaderless, Leadership, ServerName
-    from raft_dissect.cluster.state.quorum import Quorum
+    from raft_dissect.cluster.state.quorum import Quorum, Shortage
 
 _SHORT_SECONDS = 1.0
 """Any change of leader can take this long, so shorter periods are not reported."""
@@ -155,6 +155,38 @@ def _merged(facts: ClusterFacts, times: Sequence[Leaderless]) -> Finding:
     )
 
 
+def lost_quorums(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report the periods without a quorum that ended before the leader stepped down."""
+    found = [(short, ended) for short in shortages(facts) if (ended := short.ended) and _stalled(facts, short, ended)]
+    for shortage, ended in found[-MAX_SEPARATE_FINDINGS:]:
+        members = shortage.members
+        yield Finding(
+            severity="warning",
+            kind="no_quorum",
+            text=f"No quorum for {duration(seconds_between(shortage.first, ended))}: "
+            f"{describe(members.missing, is_ongoing=False)}. The leader could not commit writes.",
+            advice=_advice(members, is_ongoing=False),
+            servers=tuple(sorted((absence.server for absence in members.missing), key=str)),
+            evidence=tuple(sorted(absence.place for absence in members.missing)),
+            ended=ended,
+        )
+
+
+def _stalled(facts: ClusterFacts, shortage: Shortage, ended: Place) -> bool:
+    """Whether a leader waited for a quorum throughout a shortage.
+
+    A leader without a quorum steps down within two election timeouts. If it did not, the voters were others.
+    """
+    members, seconds = shortage.members, seconds_between(shortage.first, ended)
+    longest = 2 * facts.election_timeout_seconds + _SHORT_SECONDS
+    if not (members.all_vote and members.shows_all and _SHORT_SECONDS <= seconds <= longest):
+        return False
+    leader = facts.acting_leader(shortage.first.time_ns)
+    if leader is None or any(absence.server == leader.leader for absence in members.missing):
+        return False
+    return not any(gap.first <= ended and gap.last >= shortage.first for gap in facts.leaderless)
+
+
 def around(facts: ClusterFacts, interval: Leaderless) -> tuple[Leadership | None, Leadership | None]:
     """Return the leaders before and after a leaderless period."""
     return facts.leader_at(interval.first), next(
@@ -211,11 +243,16 @@ def _no_quorum(facts: ClusterFacts, interval: Leaderless, _: Leadership | None) 
     )
     if members.others:
         text += f", and {servers(members.others)} cannot vote"
-    is_network = {absence.kind for absence in members.missing} - {"gone"} == {"cut_off"}
-    return Cause(text, NETWORK_BETWEEN if is_network else _bring_back(members, is_ongoing), names)
+    return Cause(text, _advice(members, is_ongoing=is_ongoing), names)
 
 
-def _bring_back(members: Quorum, is_ongoing: bool) -> str:
+def _advice(members: Quorum, *, is_ongoing: bool) -> str:
+    """Return the advice for a lost quorum."""
+    kinds = {absence.kind for absence in members.missing}
+    if kinds - {"gone"} == {"cut_off"}:
+        return NETWORK_BETWEEN
+    if not is_ongoing and kinds != {"down"}:
+        return "Check what these servers have in common: a host, a storage system, or a network."
     if not is_ongoing:
         return f"Check why several servers were missing at once. {SAFE_RESTART}"
     return f"{capital(bring_back(members))} to restore quorum.{_EVEN.get(len(members.voters), '')}"

@@ -35,6 +35,7 @@ def concluded(
     if _vantage_is_flooded(facts, evidence):
         evidence.vantage = None
     facts = with_rosters(facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp), evidence)
+    facts = facts._replace(confirmed=facts.confirmed or bool(facts.rosters))
     if evidence.has_drops:
         facts = drops.without_dropped_responses(facts, evidence)
     # Failed attempts at a server's former address do not show that it is missing.

@@ -5,33 +5,69 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.facts import LeaderUnknown
+from raft_dissect.cluster.facts import Leaderless, LeaderUnknown
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.links import is_lossy
-from raft_dissect.cluster.state.quorum import quorum
+from raft_dissect.cluster.state.quorum import quorum, shortages
+from raft_dissect.values import Place
 
 if TYPE_CHECKING:
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, Leaderless, ServerName
+    from collections.abc import Iterator
+
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
 
 
 def settled(facts: ClusterFacts, last: Leaderless | None, evidence: Evidence | None = None) -> ClusterFacts:
-    """Assign each period without a visible leader to `leaderless` or `leader_unknown`; `last` is the latest one."""
+    """Assign each period without a visible leader to `leaderless` or `leader_unknown`; `last` is the latest one.
+
+    Invariant: a period that counts as leaderless while it lasts still does after it has ended.
+    """
     own = _absences_of_observers(facts)
     hidden = [gap for gap in facts.leaderless if _observer_was_missing(facts, gap, own) or _is_stall(facts, gap)]
-    verdict = None
-    if last is not None and last.ended_by == "capture_end":
-        verdict = _no_connected_quorum(facts, last, evidence) or _verdict(facts, last, evidence)
+    is_open = last is not None and last.ended_by == "capture_end"
+    verdict = _verdict(facts, last, evidence) if last is not None and is_open else None
     if last is not None and verdict is False and last in facts.leaderless and last not in hidden:
         hidden.append(last)
-    leaderless = [gap for gap in facts.leaderless if gap not in hidden] if hidden else list(facts.leaderless)
     unknown = [*facts.leader_unknown, *(LeaderUnknown(gap.first, gap.last, "one_place") for gap in hidden)]
-    if last is not None and verdict and last not in leaderless:
-        leaderless.append(last)
-        unknown = [gap for gap in unknown if gap.first != last.first]
-    elif not hidden:
+    ended = [gap for gap in unknown if last is None or not is_open or gap.first != last.first]
+    originals = {gap.first: gap for gap in hidden}
+    proven = {gap.first: originals.get(gap.first, gap) for gap in _past_outages(facts, ended, evidence)}
+    if last is not None and verdict:
+        proven[last.first] = last
+    if not hidden and not proven:
         return facts
-    return facts._replace(leaderless=tuple(leaderless), leader_unknown=tuple(sorted(unknown)))
+    leaderless = {gap.first: gap for gap in facts.leaderless if gap.first not in originals} | proven
+    return facts._replace(
+        leaderless=tuple(sorted(leaderless.values())),
+        leader_unknown=tuple(sorted(gap for gap in unknown if gap.first not in proven)),
+    )
+
+
+def _past_outages(facts: ClusterFacts, ended: list[LeaderUnknown], evidence: Evidence | None) -> Iterator[Leaderless]:
+    """Yield those of the ended periods that were leaderless, judged as of the last moment without a quorum."""
+    gaps = sorted(gap for gap in ended if gap.cause in ("one_place", "begun_midway", "one_sender"))
+    for shortage in shortages(facts) if gaps else ():
+        for gap in gaps:
+            last = min(gap.last, shortage.ended or gap.last)
+            if last.time_ns - max(gap.first, shortage.first).time_ns < thresholds.TOGETHER_NS:
+                continue
+            whole = _as_leaderless(facts, gap)
+            if _verdict(facts, whole._replace(last=Place(last.time_ns - 1, 0)), evidence):
+                yield whole
+
+
+def _as_leaderless(facts: ClusterFacts, gap: LeaderUnknown) -> Leaderless:
+    before, after = facts.leader_at(gap.first), facts.leader_at(gap.last)
+    is_same = before is not None and after is not None and (before.leader, before.term) == (after.leader, after.term)
+    return Leaderless(
+        first=gap.first,
+        last=gap.last,
+        cause="connection_lost" if before is not None and before.ended_by == "connection_lost" else "unknown",
+        ended_by="returned" if is_same else "elected",
+        elections=sum(not election.pre_vote for election in between(facts.elections, gap.first, gap.last)),
+        begins=before is None,
+    )
 
 
 def _absences_of_observers(facts: ClusterFacts) -> list[Absence]:
@@ -169,6 +205,9 @@ def _verdict(facts: ClusterFacts, gap: Leaderless, evidence: Evidence | None) ->
     servers' absences are inconclusive.
     """
     members = quorum(facts, gap.last)
+    stopped = tuple(absence for absence in members.missing if absence.evidence in ("refused", "exited"))
+    if (members.is_known and members._replace(missing=stopped).lacking) or _no_connected_quorum(facts, gap, evidence):
+        return True  # a refusal is a response, so no fault at the capture point can explain it
     is_blind = _observer_was_missing(facts, gap, _absences_of_observers(facts))
     if is_blind or not facts.confirmed or _is_flooded(facts, gap):
         return False

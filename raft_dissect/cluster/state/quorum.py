@@ -9,6 +9,8 @@ from raft_dissect.util.quorum import majority
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName
     from raft_dissect.values import Place
 
@@ -73,6 +75,41 @@ class Quorum(NamedTuple):
             self.all_vote and self.shows_all and not self.unseen and (self.sees_leader or self.surplus_voters <= 0)
         )
         return max(self.surplus_voters - len(self.behind), 0) if is_known else None
+
+
+class Shortage(NamedTuple):
+    """A period in which so many voters were missing at once that there was no quorum, or may have been none.
+
+    The quorum was certainly lost if `members.all_vote`. Otherwise, several servers of unknown role were missing.
+    """
+
+    first: Place
+    ended: Place | None
+    """When enough servers were back; None if the period lasts until the end of the capture."""
+    members: Quorum
+    """The voters at the start of the period."""
+
+
+def shortages(facts: ClusterFacts) -> Iterator[Shortage]:
+    """Yield the periods in which too many voters were missing, in chronological order."""
+    changes = [(absence.begun, True, absence) for absence in facts.absences]
+    changes += [(end, False, absence) for absence in facts.absences if (end := absence.ended or absence.unwatched)]
+    by_roles: dict[object, Quorum] = {}
+    active: list[Absence] = []
+    current = None
+    for place, begins, absence in sorted(changes, key=lambda change: (change[0].time_ns, not change[1])):
+        active = [*active, absence] if begins else [other for other in active if other is not absence]
+        roles = _roles(facts, place)
+        members = by_roles[roles] = by_roles.get(roles) or quorum(facts, place)
+        members = members._replace(missing=tuple({a.server: a for a in active if a.server in members.voters}.values()))
+        is_short = members.lacking if members.all_vote else len(members.missing) > 1
+        if is_short and current is None:
+            current = Shortage(place, None, members)
+        elif not is_short and current is not None:
+            yield current._replace(ended=place)
+            current = None
+    if current is not None:
+        yield current
 
 
 def quorum(facts: ClusterFacts, first: Place, last: Place | None = None) -> Quorum:
