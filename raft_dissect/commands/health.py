@@ -41,6 +41,8 @@ _MIN_SECONDS = 4.0
 """The minimum capture time: enough for several heartbeats, and for a connection attempt to each missing server."""
 _MAX_SECONDS = 12.0
 """Covers two dqlite election timeouts, and enough heartbeats to recognize their pattern in TLS traffic."""
+_DOUBT_SECONDS = 45.0
+"""The maximum while writes look slow or fail. An idle LXD writes every 10 s, and four slow writes prove a fault."""
 _WAIT_SECONDS = 300.0
 _HISTORY_NS = 600_000_000_000
 """How much history `--wait` retains."""
@@ -72,6 +74,8 @@ class _StopRule(NamedTuple):
     least: float
     most: float
     """The maximum capture duration in seconds; `least` is the minimum."""
+    in_doubt: float
+    """Replaces `most` while the latest writes leave the state in doubt."""
     states: tuple[HealthState, ...]
     """The health states that end the capture once `least` seconds have elapsed."""
 
@@ -176,10 +180,11 @@ def _capture(options: argparse.Namespace) -> int:
 
 def _stop_rule(options: argparse.Namespace) -> _StopRule:
     if options.seconds:
-        return _StopRule(options.seconds, options.seconds, ())
+        return _StopRule(options.seconds, options.seconds, options.seconds, ())
     if options.wait:
-        return _StopRule(min(_MIN_SECONDS, options.wait), options.wait, ("healthy",))
-    return _StopRule(_MIN_SECONDS, _MAX_SECONDS, ("healthy", "degraded", "no_leader"))
+        return _StopRule(min(_MIN_SECONDS, options.wait), options.wait, options.wait, ("healthy",))
+    in_doubt = _MAX_SECONDS if options.nagios else _DOUBT_SECONDS  # an agent kills a plugin that exceeds its timeout
+    return _StopRule(_MIN_SECONDS, _MAX_SECONDS, in_doubt, ("healthy", "degraded", "no_leader"))
 
 
 def _watch(dissection: Dissection, stop: _StopRule, options: argparse.Namespace, detected: Sources | None) -> Report:
@@ -196,10 +201,10 @@ def _watch(dissection: Dissection, stop: _StopRule, options: argparse.Namespace,
             continue
         report = builder.report(dissection, tick_ns)
         found = _conditions(report, options)
-        is_doubtful = worst(found) == "healthy" and dissection.observations.clients.is_failing(tick_ns)
-        if passed >= stop.most or (worst(found) in stop.states and not is_doubtful):
+        has_doubts = any(condition.has_doubts for condition in found)
+        if passed >= (stop.in_doubt if has_doubts else stop.most) or worst(found) in stop.states:
             return report
-        if detected and not (options.seconds or options.wait) and leader_to_ask(report, found, detected):
+        if detected and not (options.seconds or options.wait or has_doubts) and leader_to_ask(report, found, detected):
             return report  # a follower will not see the other followers, however long it waits
         builder.forget(tick_ns - _HISTORY_NS, dissection)
     return builder.report(dissection)

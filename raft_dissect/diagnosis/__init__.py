@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.drops import may_be_artifact
 from raft_dissect.diagnosis.findings import Finding
 
 if TYPE_CHECKING:
@@ -56,7 +55,7 @@ def diagnose_cluster(
     """Return the root causes in one cluster, each with its effects."""
     from raft_dissect.diagnosis.causes import nest_effects  # as above
     from raft_dissect.diagnosis.clients import client_waits
-    from raft_dissect.diagnosis.kinds import DETECTORS, EVIDENCE_DETECTORS
+    from raft_dissect.diagnosis.kinds import DETECTORS, EVIDENCE_DETECTORS, may_be_artifact
 
     found = [finding for find in DETECTORS for finding in find(facts)]
     if evidence is not None:

@@ -12,8 +12,6 @@ if TYPE_CHECKING:
 
 _EFFECT_WINDOW_NS = 2_000_000_000
 """An effect must begin within this time of its cause."""
-_RECURRING = ("broken_connections", "restless_leadership")
-"""Kinds that are ongoing only because their cause recurs. Such findings may be grouped under a cause that has ended."""
 
 
 def nest_effects(findings: Sequence[Finding]) -> list[Finding]:
@@ -86,7 +84,7 @@ def _explains(cause: Finding, finding: Finding) -> bool:
     if not set(cause.servers) & set(finding.servers):
         return False
     # Never list an ongoing finding under a cause that has ended.
-    if is_ongoing(finding) and finding.kind not in _RECURRING:
+    if is_ongoing(finding) and not KINDS[finding.kind].recurs:
         return cause.ended is None and finding.servers[0] in cause.servers
     if not cause.evidence or not finding.evidence:
         return True

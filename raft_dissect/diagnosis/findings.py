@@ -19,6 +19,18 @@ MAX_SEPARATE_FINDINGS = 10
 """Maximum number of occurrences that are reported individually. More are merged into one finding."""
 
 
+class Step(NamedTuple):
+    """A fault and the action that it calls for, as two clauses of the line that `health` prints."""
+
+    fault: str
+    action: str
+
+    @property
+    def text(self) -> str:
+        """Both clauses; either may be empty."""
+        return ": ".join(filter(None, self))
+
+
 class Effect(NamedTuple):
     """A consequence of a finding. It would be reported as a separate finding if its cause had not been detected."""
 
@@ -30,6 +42,11 @@ class Effect(NamedTuple):
     severity: Severity = "note"
     advice: str = ""
     ended: Place | None = None
+
+    @property
+    def summary(self) -> str:
+        """As for `Finding`."""
+        return _first_sentence(self.text).partition(": ")[0]
 
 
 class Finding(NamedTuple):
@@ -54,6 +71,27 @@ class Finding(NamedTuple):
     """The consequences of this finding, in order of detection."""
     caused_by: int | None = None
     """Index of this finding's root cause in `Report.findings`; None if it is itself a root cause."""
+
+    @property
+    def statement(self) -> str:
+        """The fault and its evidence, as a clause."""
+        return _first_sentence(self.text)
+
+    @property
+    def summary(self) -> str:
+        """The fault without its evidence, as a clause."""
+        return self.statement.partition(": ")[0]
+
+    @property
+    def action(self) -> str:
+        """The first thing to do, as a clause."""
+        return _first_sentence(self.advice)
+
+
+def _first_sentence(text: str) -> str:
+    """Return the first sentence of a text, in a form that can follow a colon or semicolon."""
+    sentence = text.partition(". ")[0].removesuffix(".")
+    return sentence[:1].lower() + sentence[1:]
 
 
 def last_unless_recurring(times: Sequence[Place], end: Place | None) -> Place | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.diagnosis import (
     addresses,
@@ -29,7 +29,7 @@ from raft_dissect.diagnosis import (
     waiting,
     writes,
 )
-from raft_dissect.diagnosis.findings import SEVERITIES
+from raft_dissect.diagnosis.findings import SEVERITIES, Step
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -38,6 +38,17 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.diagnosis.findings import Effect, Finding
     from raft_dissect.values import Place
+
+
+Subject = Literal["server", "absence", "link", "catch_up", "latency", "writes", "upgrade"]
+"""What a kind of finding is about.
+
+- `server`: its first server. `absence`: its first server, which is missing.
+- `link`: the link between its first two servers, of which either may be at fault.
+- `catch_up`: a follower that may not catch up by itself.
+- `latency`: a delay of every write. `writes`: writes that fail or do not complete.
+- `upgrade`: the versions of all members.
+"""
 
 
 class Kind(NamedTuple):
@@ -57,6 +68,23 @@ class Kind(NamedTuple):
     """The detector that also reads evidence below the Raft layer (TCP, TLS, ARP, processes)."""
     topics: tuple[str, ...] = ()
     """Names of the troubleshooting topics in `topics.py` that `explain` prints for this kind."""
+    subject: Subject = "server"
+    of_cluster: bool = False
+    """Whether a cluster has at most one ongoing finding of this kind, whichever servers it names."""
+    from_silence: bool = False
+    """Whether the kind is inferred from a late or missing response, which a dropped packet can imitate."""
+    recurs: bool = False
+    """Whether a finding is ongoing only because its cause recurs, so that a cause that has ended can explain it."""
+    isolates: bool = False
+    """Whether the kind explains why a server sees no leader."""
+    may_be_stranger: bool = False
+    """Whether the first server of a finding need not be a member. Only the finding itself can then describe it."""
+    headline: str = ""
+    """What `health` calls a fault of the subjects `writes` and `upgrade`."""
+    remedy: Step | None = None
+    """What `health` says about the first server, if that is more specific than the server's absence."""
+    hold_seconds: float = 3.0
+    """How long a finding must persist to become an event. The next retransmission or vote request may change it."""
 
 
 _ABSENCE_EFFECTS = (
@@ -73,6 +101,12 @@ _ABSENCE_EFFECTS = (
 _ABSENCES = ("server_down", "server_gone", "silent_follower", "server_unresponsive")
 _BLOCKED_LINK_EFFECTS = ("election_storm", "server_unresponsive", *_ABSENCE_EFFECTS)
 _CLIENT_EFFECTS = ("long_wait", "locked_database")
+_LOSS_SHOWS = 12.0
+"""Random packet loss can stall one direction too, and is recognized once it has hit other segments for this long."""
+_CLIENTS_GIVE_UP = 20.0
+"""A client that uses timeouts reconnects and resumes writing within this many seconds."""
+_IN_DOUBT_NS = 2_000_000_000
+"""A dropped packet can make a response seem this much later than it was."""
 KINDS: dict[str, Kind] = {
     "blocking_statement": Kind(
         "a long SQL statement kept the leader from sending heartbeats (cowsql, and dqlite before v1.18.3)",
@@ -89,6 +123,9 @@ KINDS: dict[str, Kind] = {
         tracks_end=True,
         evidence_detector=waiting.blocking_statements,
         topics=("statements",),
+        from_silence=True,
+        subject="writes",
+        headline="a statement blocks the leader",
     ),
     "writes_failing": Kind(
         "clients' writes keep failing because of the storage, or because they go to a server that is not the leader",
@@ -96,6 +133,8 @@ KINDS: dict[str, Kind] = {
         tracks_end=True,
         evidence_detector=writes.failing_writes,
         topics=("full-disk", "statements"),
+        subject="writes",
+        headline="writes keep failing",
     ),
     "no_leader": Kind(
         "the cluster had no leader, so it could not commit writes",
@@ -108,6 +147,7 @@ KINDS: dict[str, Kind] = {
         ),
         tracks_end=True,
         topics=("quorum", "elections", "logs"),
+        of_cluster=True,
     ),
     "no_quorum": Kind(
         "too many voters were missing for the leader to commit writes, but they returned before it stepped down",
@@ -122,6 +162,7 @@ KINDS: dict[str, Kind] = {
         ("server_down", "server_restarted", "connections_lost", *_ABSENCE_EFFECTS),
         tracks_end=True,
         topics=("logs",),
+        remedy=Step("is in a restart loop", "check its log"),
     ),
     "server_down": Kind(
         "a server's process is not running",
@@ -130,6 +171,7 @@ KINDS: dict[str, Kind] = {
         tracks_end=True,
         evidence_detector=restarts.unwatched_exits,
         topics=("logs",),
+        subject="absence",
     ),
     "server_gone": Kind(
         "a host is unreachable: it acknowledges nothing",
@@ -137,6 +179,7 @@ KINDS: dict[str, Kind] = {
         _ABSENCE_EFFECTS,
         tracks_end=True,
         topics=("network", "addresses"),
+        subject="absence",
     ),
     "server_unresponsive": Kind(
         "a server does not respond, and the capture cannot show whether its process or the network failed",
@@ -144,6 +187,7 @@ KINDS: dict[str, Kind] = {
         _ABSENCE_EFFECTS,
         tracks_end=True,
         topics=("logs", "network"),
+        subject="absence",
     ),
     "server_restarted": Kind(
         "a server restarted", restarts.restarted_servers, _ABSENCE_EFFECTS, tracks_end=True, topics=("logs",)
@@ -161,6 +205,7 @@ KINDS: dict[str, Kind] = {
         _BLOCKED_LINK_EFFECTS,
         tracks_end=True,
         topics=("network",),
+        remedy=Step("is behind a firewall", "open its port"),
     ),
     "partition": Kind(
         "a network partition separated some of the servers",
@@ -176,6 +221,8 @@ KINDS: dict[str, Kind] = {
         ),
         tracks_end=True,
         topics=("network",),
+        subject="link",
+        of_cluster=True,
     ),
     "lost_one_way": Kind(
         "packets between two servers are lost in one direction",
@@ -183,6 +230,8 @@ KINDS: dict[str, Kind] = {
         _BLOCKED_LINK_EFFECTS,
         tracks_end=True,
         topics=("network",),
+        subject="link",
+        hold_seconds=_LOSS_SHOWS,
     ),
     "large_packets_lost": Kind(
         "large packets are lost and small ones arrive, which indicates an MTU mismatch",
@@ -190,6 +239,8 @@ KINDS: dict[str, Kind] = {
         _BLOCKED_LINK_EFFECTS,
         tracks_end=True,
         topics=("network",),
+        remedy=Step("receives no large packets", "check the MTU of the path to it"),
+        hold_seconds=_LOSS_SHOWS,
     ),
     "two_hosts": Kind(
         "two hosts use the same server id",
@@ -228,6 +279,7 @@ KINDS: dict[str, Kind] = {
         tracks_end=True,
         evidence_detector=rhythm.stalling_followers,
         topics=("starvation",),
+        from_silence=True,
     ),
     "former_member": Kind(
         "a server that was removed or demoted keeps requesting votes",
@@ -235,6 +287,7 @@ KINDS: dict[str, Kind] = {
         ("vain_candidate",),
         evidence_detector=rhythm.ignored_candidates,
         topics=("membership",),
+        from_silence=True,
     ),
     "server_moved": Kind(
         "a server's address changed, and the leader still uses the old one",
@@ -243,6 +296,8 @@ KINDS: dict[str, Kind] = {
         tracks_end=True,
         evidence_detector=identity.readdressed,
         topics=("membership",),
+        remedy=Step("has moved", "restore its old address"),
+        may_be_stranger=True,
     ),
     "own_address": Kind(
         "a server advertises a local address, so its peers connect to their own hosts",
@@ -259,20 +314,27 @@ KINDS: dict[str, Kind] = {
         leadership.slow_votes,
         ("no_leader", "election_storm", "restless_leadership", "slow_network", "slow_catch_up"),
         topics=("elections",),
+        from_silence=True,
     ),
     "election_storm": Kind(
         "many consecutive elections produced no leader",
         leadership.election_storms,
         ("vain_candidate", "restless_leadership"),
         topics=("elections", "network"),
+        from_silence=True,
     ),
     "vain_candidate": Kind(
         "a server repeatedly requests votes while another leads, and receives none",
         leadership.refused_candidates,
         topics=("network", "membership"),
+        from_silence=True,
     ),
     "restless_leadership": Kind(
-        "leadership changes frequently", leadership.frequent_leader_changes, tracks_end=True, topics=("elections",)
+        "leadership changes frequently",
+        leadership.frequent_leader_changes,
+        tracks_end=True,
+        topics=("elections",),
+        recurs=True,
     ),
     "silent_follower": Kind(
         "a server's process hangs: it does not respond, although its host acknowledges the requests",
@@ -280,6 +342,7 @@ KINDS: dict[str, Kind] = {
         _ABSENCE_EFFECTS,
         tracks_end=True,
         topics=("starvation", "statements", "logs"),
+        subject="absence",
     ),
     "lost_entries": Kind(
         "a follower came back without entries that it had acknowledged",
@@ -288,7 +351,11 @@ KINDS: dict[str, Kind] = {
         topics=("membership",),
     ),
     "slow_catch_up": Kind(
-        "a follower took a long time to catch up, or never did", replication.never_caught_up, topics=("catch-up",)
+        "a follower took a long time to catch up, or never did",
+        replication.never_caught_up,
+        topics=("catch-up",),
+        from_silence=True,
+        subject="catch_up",
     ),
     "lagging_follower": Kind(
         "a follower is still behind, and does not count towards fault tolerance",
@@ -296,18 +363,21 @@ KINDS: dict[str, Kind] = {
         ("slow_network",),
         tracks_end=True,
         topics=("catch-up", "full-disk"),
+        subject="catch_up",
     ),
     "write_failed": Kind(
         "a follower failed to persist entries",
         replication.failed_writes,
         ("slow_catch_up", "lagging_follower"),
         topics=("full-disk",),
+        subject="catch_up",
     ),
     "snapshot_too_large": Kind(
         "a snapshot exceeds the size limit of some releases",
         snapshots.snapshots_too_large,
         ("repeated_snapshots", "failed_snapshots", "slow_catch_up", "lagging_follower"),
         topics=("catch-up",),
+        subject="catch_up",
     ),
     "repeated_snapshots": Kind(
         "the leader repeatedly sent snapshots to a follower",
@@ -315,11 +385,14 @@ KINDS: dict[str, Kind] = {
         ("failed_snapshots", "slow_catch_up", "lagging_follower"),
         tracks_end=True,
         topics=("catch-up",),
+        subject="catch_up",
     ),
     "failed_snapshots": Kind(
         "snapshots were interrupted, rejected or not acknowledged",
         snapshots.failed_snapshots,
         topics=("catch-up", "full-disk"),
+        from_silence=True,
+        subject="catch_up",
     ),
     "log_truncated": Kind("a new leader overwrote entries in a follower's log", replication.truncated_logs),
     "slow_leader_disk": Kind(
@@ -327,21 +400,28 @@ KINDS: dict[str, Kind] = {
         latency.slow_writes,
         ("long_wait",),
         topics=("slow-writes",),
+        from_silence=True,
+        subject="latency",
     ),
     "slow_disks": Kind(
         "enough followers are slow to persist entries to delay writes",
         latency.slow_writes,
         ("lagging_follower", "slow_catch_up", "long_wait"),
         topics=("slow-writes",),
+        subject="latency",
     ),
     "slow_follower": Kind(
         "one follower persists entries or responds much more slowly than the others",
         latency.slow_writes,
         ("slow_catch_up",),
         topics=("slow-writes",),
+        from_silence=True,
     ),
     "distant_servers": Kind(
-        "the round-trip time between the servers delays writes", latency.slow_writes, topics=("slow-writes",)
+        "the round-trip time between the servers delays writes",
+        latency.slow_writes,
+        topics=("slow-writes",),
+        from_silence=True,
     ),
     "failed_connections": Kind(
         "a server could not connect to another", network.failed_connections, topics=("logs", "network")
@@ -351,6 +431,7 @@ KINDS: dict[str, Kind] = {
         network.broken_connections,
         tracks_end=True,
         topics=("logs", "network"),
+        recurs=True,
     ),
     "retransmissions": Kind(
         "a link loses packets",
@@ -358,6 +439,8 @@ KINDS: dict[str, Kind] = {
         ("slow_network", "vain_candidate", "long_wait"),
         tracks_end=True,
         topics=("network",),
+        subject="link",
+        remedy=Step("has packet loss", "check its links"),
     ),
     "zero_window": Kind(
         "a server stopped reading from a connection (TCP zero window)",
@@ -369,20 +452,36 @@ KINDS: dict[str, Kind] = {
         network.slow_network,
         evidence_detector=rhythm.slow_encrypted_links,
         topics=("network",),
+        from_silence=True,
     ),
-    "failed_transfer": Kind("a leadership transfer failed", membership.failed_transfers, topics=("logs",)),
+    "failed_transfer": Kind(
+        "a leadership transfer failed",
+        membership.failed_transfers,
+        topics=("logs",),
+        from_silence=True,
+    ),
     "unsteady_voter": Kind(
         "a server was repeatedly demoted from voter and promoted again",
         membership.flapping_voters,
         topics=("logs", "network"),
     ),
-    "unseen_voters": Kind("some voters sent nothing in the capture", membership.unseen_voters, topics=("capture",)),
+    "unseen_voters": Kind(
+        "some voters sent nothing in the capture",
+        membership.unseen_voters,
+        topics=("capture",),
+        from_silence=True,
+    ),
     "incompatible": Kind(
         "two servers run releases with incompatible wire formats",
         membership.incompatible_releases,
         topics=("upgrades",),
     ),
-    "long_wait": Kind("a dqlite client waited a long time for a response", None, topics=("statements",)),
+    "long_wait": Kind(
+        "a dqlite client waited a long time for a response",
+        None,
+        topics=("statements",),
+        from_silence=True,
+    ),
     "locked_database": Kind(
         "statements fail or wait because another client holds the write lock",
         None,
@@ -390,6 +489,8 @@ KINDS: dict[str, Kind] = {
         tracks_end=True,
         evidence_detector=writes.locked_databases,
         topics=("locks",),
+        subject="writes",
+        headline="the database is locked",
     ),
     "stale_clients": Kind(
         "clients still wait for a former leader",
@@ -397,6 +498,10 @@ KINDS: dict[str, Kind] = {
         tracks_end=True,
         evidence_detector=waiting.stale_clients,
         topics=("clients",),
+        from_silence=True,
+        subject="writes",
+        headline="clients still wait for the former leader",
+        hold_seconds=_CLIENTS_GIVE_UP,
     ),
     "upgrade_pending": Kind(
         "members of LXD or Incus have different versions, so the upgraded ones wait for the others",
@@ -404,6 +509,8 @@ KINDS: dict[str, Kind] = {
         tracks_end=True,
         evidence_detector=upgrades.pending_upgrades,
         topics=("upgrades",),
+        subject="upgrade",
+        headline="an upgrade is incomplete",
     ),
     "peers_down": Kind(
         "a server sees no leader and cannot reach several peers",
@@ -411,6 +518,14 @@ KINDS: dict[str, Kind] = {
         (*_ABSENCES, *_ABSENCE_EFFECTS),
         tracks_end=True,
         topics=("quorum", "logs"),
+        isolates=True,
+    ),
+    "leader_silent": Kind(
+        "the leader's heartbeats paused for an election timeout, and the capture cannot show why",
+        peers.past_silences,
+        _CLIENT_EFFECTS,
+        tracks_end=True,
+        topics=("elections", "starvation"),
     ),
     "handshakes_stalled": Kind(
         "a running server does not respond to the handshakes of new connections",
@@ -418,6 +533,7 @@ KINDS: dict[str, Kind] = {
         tracks_end=True,
         evidence_detector=handshakes.stalled_handshakes,
         topics=("open-files",),
+        from_silence=True,
     ),
     "handshakes_aborted": Kind(
         "TLS handshakes between members are aborted, as when a certificate has expired or is not trusted",
@@ -426,6 +542,9 @@ KINDS: dict[str, Kind] = {
         tracks_end=True,
         evidence_detector=certificates.aborted_handshakes,
         topics=("certificates", "clocks"),
+        isolates=True,
+        remedy=Step("fails every TLS handshake", "compare its certificate and its clock with the others'"),
+        may_be_stranger=True,
     ),
     "connection_pileup": Kind(
         "a host keeps opening connections to a server and does not close them",
@@ -445,7 +564,11 @@ KINDS: dict[str, Kind] = {
         topics=("addresses",),
     ),
     "one_sided": Kind(
-        "a follower's responses are missing from the capture", knowledge.one_sided, of_capture=True, topics=("capture",)
+        "a follower's responses are missing from the capture",
+        knowledge.one_sided,
+        of_capture=True,
+        topics=("capture",),
+        from_silence=True,
     ),
     "one_way": Kind(
         "the capture has only one direction of each TCP connection",
@@ -463,6 +586,16 @@ KINDS: dict[str, Kind] = {
 """Every kind of finding, in order of detection. If two kinds can explain a third, the earlier kind takes precedence."""
 DETECTORS = tuple(dict.fromkeys(kind.detector for kind in KINDS.values() if kind.detector is not None))
 EVIDENCE_DETECTORS = tuple(kind.evidence_detector for kind in KINDS.values() if kind.evidence_detector is not None)
+
+
+def may_be_artifact(finding: Finding, evidence: Evidence) -> bool:
+    """Whether a finding is inferred from missing packets, and the capture was dropping packets at the time."""
+    if not KINDS[finding.kind].from_silence:
+        return False
+    places = (*finding.evidence, *filter(None, [finding.ended]))
+    first_ns = min(places).time_ns if places else 0
+    last_ns = max(places, default=evidence.end).time_ns
+    return evidence.drops.within(first_ns - _IN_DOUBT_NS, last_ns + _IN_DOUBT_NS) is not None
 
 
 def explain_command(findings: Iterable[Finding]) -> str | None:

@@ -24,7 +24,10 @@ def lagging_followers(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield a finding for each backlog."""
     for backlog in facts.backlogs:
         seconds = seconds_between(backlog.place, facts.end or backlog.place)
-        text, advice = _measured(backlog) if backlog.evidence == "entries" else _estimated(backlog, seconds)
+        if backlog.evidence == "transfer":
+            text, advice = _in_transit(backlog, seconds)
+        else:
+            text, advice = _measured(backlog) if backlog.evidence == "entries" else _estimated(backlog, seconds)
         yield Finding(
             severity="warning",
             kind="lagging_follower",
@@ -58,6 +61,17 @@ def _measured(backlog: Backlog) -> tuple[str, str]:
         f"{capital(follower)} is catching up: it is {lag}. The lag shrinks by {_rate(-trend)}, so it needs about "
         f"{duration(backlog.seconds_left)} more.",
         f"Wait until {follower} has caught up before you stop another server.",
+    )
+
+
+def _in_transit(backlog: Backlog, seconds: float) -> tuple[str, str]:
+    follower, leader = server(backlog.follower), server(backlog.leader)
+    sent = "" if backlog.bytes is None else f" ({size(backlog.bytes)} so far)"
+    return (
+        f"{capital(follower)} is probably receiving a snapshot or its log: {leader} has been sending it one long "
+        f"message for {duration(seconds)}{sent}.",
+        f"Wait until {follower} has caught up before you stop another server. If that takes long, check the bandwidth "
+        f"from {leader} to it.",
     )
 
 

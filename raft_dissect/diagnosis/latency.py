@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.state.backlogs import worked_off_backlog
+from raft_dissect.cluster.state.writes import stalls_commits
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import capital, seconds_between, server, servers
 from raft_dissect.util.percentiles import Spread, median
@@ -19,8 +20,9 @@ from raft_dissect.util.units import duration
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, PathFact, ReplicationFact, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, PathFact, ReplicationFact, ServerName, SlowStores
     from raft_dissect.diagnosis.findings import Severity
+    from raft_dissect.values import Place
 
     _Paths = Mapping[tuple[ServerName, ServerName], PathFact]
 
@@ -40,6 +42,8 @@ _SLOW_TIMES = 3.0
 _MIN_SAMPLES = 20
 _MIN_SECONDS = 3.0
 """Minimum time that the samples must span for an effect to count as sustained."""
+_MIN_RUN = 4
+"""A run of this many very slow writes is no coincidence, so it needs no further samples."""
 _LOSS_RATE = 0.02
 """Minimum fraction of retransmitted segments that can explain late acknowledgements."""
 _OUTAGE_SHARE = 0.1
@@ -99,7 +103,98 @@ class _Follower(NamedTuple):
 
 
 def slow_writes(facts: ClusterFacts) -> Iterator[Finding]:
-    """Report what delays each leader's writes, and followers that are slower than the others."""
+    """Report what delays each leader's writes, and followers that are slower than the others.
+
+    The median over the whole capture comes first, because it can also separate the leader's disk from the network. A
+    run of slow writes covers short captures, recent slowdowns and encrypted traffic.
+    """
+    usual = list(_from_medians(facts))
+    named = {name for finding in usual if finding.severity != "note" for name in _slow_servers(finding)}
+    runs = [finding for finding in _from_runs(facts) if named.isdisjoint(_slow_servers(finding))]
+    named = {name for finding in runs for name in _slow_servers(finding)}
+    yield from (finding for finding in usual if finding.severity != "note" or named.isdisjoint(_slow_servers(finding)))
+    yield from runs
+
+
+def _slow_servers(finding: Finding) -> tuple[ServerName, ...]:
+    """Return the servers of a finding without the leader, which comes last."""
+    return finding.servers[:-1] or finding.servers
+
+
+def _from_runs(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report each follower's latest run of slow writes; in one finding where such runs held up the commits."""
+    latest = {run.follower: run for run in sorted(facts.slow_stores, key=_last) if _is_sustained(facts, run)}
+    left = sorted(latest.values(), key=_last, reverse=True)
+    while left:
+        runs = [run for run in left if run.leader == left[0].leader and run.last >= left[0].first]
+        left = [run for run in left if run not in runs]
+        if stalls_commits(facts, runs[0].leader, [run.follower for run in runs], runs[0].last):
+            yield _slow_commits(sorted(runs, key=lambda run: str(run.follower)), facts)
+        else:
+            yield from (_slow_run(run, facts) for run in runs)
+
+
+def _last(run: SlowStores) -> Place:
+    return run.last
+
+
+def _is_sustained(facts: ClusterFacts, run: SlowStores) -> bool:
+    """Whether a run is long, and no outage, packet loss or catch-up explains it."""
+    if run.writes < _MIN_RUN or seconds_between(run.first, run.last) < _MIN_SECONDS:
+        return False
+    pair = {run.leader, run.follower}
+    spans = [(absence.begun, absence.ended) for absence in facts.absences if absence.server in pair]
+    spans += [(fault.place, fault.ended) for fault in facts.link_faults if {fault.sender, fault.receiver} == pair]
+    spans += [(found.place, found.finished) for found in facts.catch_ups if found.follower == run.follower]
+    spans += [(found.place, None) for found in facts.backlogs if found.follower == run.follower]
+    is_disturbed = any(first <= run.last and (last is None or last >= run.first) for first, last in spans)
+    pairs = (found for found in facts.replication if (found.leader, found.follower) == (run.leader, run.follower))
+    return not is_disturbed and not any(worked_off_backlog(facts, found) or _is_usual(run, found) for found in pairs)
+
+
+def _is_usual(run: SlowStores, pair: ReplicationFact) -> bool:
+    """Whether a run that has not ended makes up most of many samples, so that the median has the last word."""
+    samples = 0 if pair.store_seconds is None else pair.store_seconds.samples
+    return _MIN_SAMPLES <= samples < 2 * run.writes and not run.is_over
+
+
+def _slow_commits(runs: Sequence[SlowStores], facts: ClusterFacts) -> Finding:
+    names = (*(run.follower for run in runs), runs[0].leader)
+    ended = min((run.last for run in runs if run.is_over), default=None)
+    times = ", ".join(f"{server(run.follower)}: {duration(run.mean_seconds)}" for run in runs)
+    first = max(run.first for run in runs)
+    return Finding(
+        severity="problem",
+        kind="slow_disks",
+        text=f"Followers {'were' if ended else 'are'} slow to persist entries ({times}). "
+        f"{min(run.writes for run in runs):,} writes in {duration(seconds_between(first, ended or runs[0].last))} took "
+        f"{'at least ' * facts.estimated}that long on average.",
+        advice=f"Check the disks of {servers(names)} with `iostat -x`, and the hosts' CPU load.",
+        servers=names,
+        evidence=(first,),
+        ended=ended,
+    )
+
+
+def _slow_run(run: SlowStores, facts: ClusterFacts) -> Finding:
+    name = server(run.follower)
+    action, advice = "persist", f"Check the disk of {name} with `iostat -x`. If the disk is fast, check the CPU load."
+    if not facts.sees_tcp:
+        action, advice = "acknowledge", f"Check the disk, CPU load and network of {name}. {_NO_ROUND_TRIPS}"
+    return Finding(
+        severity="warning",
+        kind="slow_follower",
+        text=f"{capital(name)} {'was' if run.is_over else 'is'} slow to {action} entries: {run.writes:,} writes in "
+        f"{duration(seconds_between(run.first, run.last))} took {duration(run.mean_seconds)} on average. Commits wait "
+        "for it unless faster servers form a quorum.",
+        advice=advice,
+        servers=(run.follower, run.leader),
+        evidence=(run.first,),
+        ended=run.last if run.is_over else None,
+    )
+
+
+def _from_medians(facts: ClusterFacts) -> Iterator[Finding]:
     paths = {(path.sender, path.receiver): path for path in reversed(facts.paths)}  # keep the first entry for each pair
     for leader in dict.fromkeys(pair.leader for pair in facts.replication):
         pairs = [pair for pair in facts.replication if pair.leader == leader]

@@ -177,14 +177,15 @@ def _stalled(facts: ClusterFacts, shortage: Shortage, ended: Place) -> bool:
 
     A leader without a quorum steps down within two election timeouts. If it did not, the voters were others.
     """
-    members, seconds = shortage.members, seconds_between(shortage.first, ended)
-    longest = 2 * facts.election_timeout_seconds + _SHORT_SECONDS
-    if not (members.all_vote and members.shows_all and _SHORT_SECONDS <= seconds <= longest):
+    members, leader = shortage.members, facts.acting_leader(shortage.first.time_ns)
+    if leader is None or not (members.all_vote and members.shows_all):
         return False
-    leader = facts.acting_leader(shortage.first.time_ns)
-    if leader is None or any(absence.server == leader.leader for absence in members.missing):
+    is_missing = any(absence.server == leader.leader for absence in members.missing)
+    led = seconds_between(shortage.first, min(ended, leader.last))
+    if is_missing or not _SHORT_SECONDS <= led <= facts.timing.campaign_ns / 1e9:
         return False
-    return not any(gap.first <= ended and gap.last >= shortage.first for gap in facts.leaderless)
+    gaps = (*facts.leaderless, *(facts.leader_unknown if leader.last < ended else ()))
+    return not any(gap.first <= ended and gap.last >= shortage.first for gap in gaps)
 
 
 def around(facts: ClusterFacts, interval: Leaderless) -> tuple[Leadership | None, Leadership | None]:
@@ -234,8 +235,10 @@ def _no_quorum(facts: ClusterFacts, interval: Leaderless, _: Leadership | None) 
     )
     names = tuple(sorted((absence.server for absence in members.missing), key=str))
     text = describe(members.missing, is_ongoing=is_ongoing)
-    if not members.all_vote and is_ongoing and len(names) > 1:
-        return Cause(text, f"{capital(bring_back(members))}.", names)
+    if not members.all_vote and len(names) > 1:
+        return Cause(
+            text, f"{capital(bring_back(members))}." if is_ongoing else _advice(members, is_ongoing=False), names
+        )
     if not members.lacking:
         return None
     text += (

@@ -71,6 +71,7 @@ def _finding(facts: ClusterFacts, times: Sequence[Absence]) -> Finding:
         what = f"{subject} was {state} {how_often(facts, times)}, for up to {duration(longest)}"
     evidence, advice = _DESCRIBED[last.kind](facts, last)
     is_stall = last.ended is not None and last.kind not in ("down", "gone") and longest < _STALL_SECONDS
+    is_stall = is_stall and not any(_was_leader(facts, absence) for absence in times)
     return Finding(
         severity="note" if is_stall else "warning",
         kind=_KINDS[last.kind],
@@ -80,6 +81,12 @@ def _finding(facts: ClusterFacts, times: Sequence[Absence]) -> Finding:
         evidence=tuple(absence.place for absence in times[:10]),
         ended=None if _may_recur(facts, times) else last.ended and max(last.ended, last.reached or last.ended),
     )
+
+
+def _was_leader(facts: ClusterFacts, absence: Absence) -> bool:
+    """Whether a server was the leader when it went missing, so that even a short stall held up all writes."""
+    leader = facts.leader_at(absence.begun)
+    return leader is not None and leader.leader == absence.server
 
 
 def _may_recur(facts: ClusterFacts, times: Sequence[Absence]) -> bool:

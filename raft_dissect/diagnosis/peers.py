@@ -1,18 +1,19 @@
-"""The finding for a server that sees no leader and has lost several peers, while the cluster's state is unknown."""
+"""Findings about periods in which the capture shows no leader, although the rest of the cluster may have had one."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.health import health
-from raft_dissect.diagnosis.findings import Finding
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
 from raft_dissect.diagnosis.missing import STATES
-from raft_dissect.diagnosis.words import bring_back, capital, server, servers
+from raft_dissect.diagnosis.words import bring_back, capital, seconds_between, server, servers
+from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknown, ServerName
 
 
 def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
@@ -24,8 +25,6 @@ def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
     if found.leader is not None or found.state == "no_leader" or len(names + blocked) < (2 if facts.confirmed else 1):
         return
     observers = _observers(facts, names)
-    # Other servers that merely appear in the capture may well have a leader.
-    where = "in this capture" if facts.vantage is None else f"from {server(facts.vantage)}"
     links = f", and the link to {servers(blocked)} is blocked" if blocked else ""
     hedge = "" if facts.confirmed else " No Raft traffic was seen, so these hosts are only assumed to be a cluster."
     advice = f"{capital(bring_back(found.members._replace(missing=tuple(missing))))}."
@@ -35,11 +34,68 @@ def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
     yield Finding(
         severity="problem" if len(names + blocked) > 1 else "warning",
         kind="peers_down",
-        text=f"No leader is visible {where}: {describe(missing)}{links}.{hedge}",
+        text=f"No leader is visible {_where(facts)}: {describe(missing)}{links}.{hedge}",
         advice=advice,
         servers=(*observers, *names),
         evidence=tuple(sorted(absence.place for absence in missing))[:10],
     )
+
+
+def past_silences(facts: ClusterFacts) -> Iterator[Finding]:
+    """Yield the latest ended periods without a visible leader that no missing server or failed link explains."""
+    gaps = [gap for gap in facts.leader_unknown if gap.cause in ("one_place", "voter_has_leader")]
+    for gap in gaps[-MAX_SEPARATE_FINDINGS:]:
+        before, after = facts.leader_at(gap.first), facts.leader_at(gap.last)
+        if before is None or after is None or gap.first.file != gap.last.file:
+            continue
+        missing = [absence for absence in facts.absences if absence.overlaps(gap.first, gap.last)]
+        faults = (fault for fault in facts.link_faults if fault.place <= gap.last)
+        if any(fault.ended is None or fault.ended >= gap.first for fault in faults):
+            continue
+        if isolated := [absence for absence in missing if absence.evidence == "isolated"]:
+            yield _isolated(facts, gap, isolated)
+        elif not missing and _is_outage(facts, gap):
+            yield _silent_leader(gap, before.leader, after.leader)
+
+
+def _is_outage(facts: ClusterFacts, gap: LeaderUnknown) -> bool:
+    """Whether heartbeats paused for an election timeout. A much longer pause means that the observer was a spare."""
+    return facts.timing.hung_ns <= gap.last.time_ns - gap.first.time_ns <= facts.timing.election_ns
+
+
+def _isolated(facts: ClusterFacts, gap: LeaderUnknown, missing: Sequence[Absence]) -> Finding:
+    names = tuple(dict.fromkeys(absence.server for absence in missing))
+    observers = _observers(facts, names)
+    own = f"the link and the firewall of {servers(observers)}" if observers else "the network"
+    return Finding(
+        severity="warning",
+        kind="peers_down",
+        text=f"No leader was visible {_where(facts)} for {duration(seconds_between(gap.first, gap.last))}: "
+        f"{describe(list({absence.server: absence for absence in missing}.values()), is_ongoing=False)}.",
+        advice=f"Check {own} first, then {servers(names)}.",
+        servers=(*observers, *names),
+        evidence=tuple(sorted(absence.place for absence in missing))[:10],
+        ended=gap.last,
+    )
+
+
+def _silent_leader(gap: LeaderUnknown, before: ServerName, after: ServerName) -> Finding:
+    then = "It then resumed" if before == after else f"{capital(server(after))} then took over"
+    return Finding(
+        severity="warning",
+        kind="leader_silent",
+        text=f"No heartbeats from leader {before} for {duration(seconds_between(gap.first, gap.last))}: the capture "
+        f"cannot show whether the leader, the network or this host stalled. {then}.",
+        advice=f"Check the logs and the load of {server(before)} and of this host at that time.",
+        servers=(before,),
+        evidence=tuple(place for place in (gap.first, gap.last) if place.frame),
+        ended=gap.last,
+    )
+
+
+def _where(facts: ClusterFacts) -> str:
+    """Name the capture point. Other servers that merely appear in the capture may well have a leader."""
+    return "in this capture" if facts.vantage is None else f"from {server(facts.vantage)}"
 
 
 def _blocked_peers(facts: ClusterFacts, missing: Sequence[ServerName]) -> tuple[ServerName, ...]:

@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
-    from raft_dissect.diagnosis.findings import Effect
     from raft_dissect.observed.client_activity import FailureRun, Refusal, Request, ServerActivity
     from raft_dissect.values import Place
 
@@ -24,7 +23,6 @@ _MIN_FAILURES = 3
 _NOTABLE_HOLD_NS = 100_000_000
 """A lock held for this long is reported as a note, even if it caused only one statement to fail."""
 _MAX_CANDIDATES = 3
-_OF_WRITES = ("writes_failing", "locked_database", "blocking_statement", "stale_clients")
 _DISK = "Check the disk of {0} with `df -h` and `dmesg`, and the size of the database."
 _CORRUPT = (
     "Check the log of {0}. Before any repair, back up the data directory of every member. Never restore a backup on "
@@ -38,23 +36,6 @@ _ADVICE = {
     26: _CORRUPT,
 }
 """Advice, keyed by SQLite's primary result code."""
-
-
-def writes_succeed(facts: ClusterFacts, lasting: Sequence[Finding], *, has_quorum: bool | None) -> bool | None:
-    """Return whether writes succeed at the end of the analyzed period; None if the capture does not show it.
-
-    `lasting` are the ongoing root causes. `has_quorum` is whether a leader has a quorum; None if that is unknown.
-    """
-    if has_quorum is False:
-        return False
-    parts: list[Finding | Effect] = [*lasting, *(effect for finding in lasting for effect in finding.effects)]
-    faults = [part for part in parts if part.kind in _OF_WRITES and part.ended is None and part.severity != "note"]
-    write, end = facts.last_write, facts.end
-    if write is None or end is None or end.time_ns - write.time_ns > WRITING_NS:
-        return False if faults else None
-    if faults:  # some clients may get through while others fail
-        return False if end.time_ns - write.time_ns >= FAILING_NS else None
-    return True if has_quorum and not any(gap.last > write for gap in facts.leaderless) else None
 
 
 def locked_databases(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:

@@ -24,20 +24,11 @@ if TYPE_CHECKING:
 
 _CERTAIN_NS = 3 * SECOND_NS
 """How long a finding must persist to be emitted. The next retransmission or vote request may change the diagnosis."""
-_LIKE_LOSS = ("lost_one_way", "large_packets_lost")
-_LOSS_SHOWS_NS = 12 * SECOND_NS
-"""How long the findings in `_LIKE_LOSS` must persist to be emitted.
-
-Random packet loss can stall one direction just as those faults do, and is recognized only after it has affected enough
-other segments.
-"""
 _RECONNECTS_NS = 10 * SECOND_NS
 """How long a partition must persist to be emitted, if only established connections have failed.
 
 A firewall that has lost their state looks the same until a new connection succeeds.
 """
-_CLIENTS_GIVE_UP_NS = 20 * SECOND_NS
-"""A client that uses timeouts reconnects and resumes writing within this time."""
 _POLL_NS = SECOND_NS
 _NS_PER_FACT = SECOND_NS // 10
 """Each fact adds this much time between polls, because the cost of a poll grows with the length of the history."""
@@ -130,11 +121,9 @@ def _wait_ns(finding: Finding, facts: ClusterFacts) -> float:
     if finding.kind == "server_gone":
         # A server behind a firewall looks unreachable until it asks for votes, after two election timeouts at most.
         return max(_CERTAIN_NS, 2e9 * facts.election_timeout_seconds)
-    if finding.kind == "stale_clients":
-        return _CLIENTS_GIVE_UP_NS
     if finding.kind == "partition" and not any(_is_attempt(failure, finding) for failure in facts.unreached):
         return _RECONNECTS_NS
-    return _LOSS_SHOWS_NS if finding.kind in _LIKE_LOSS else _CERTAIN_NS
+    return KINDS[finding.kind].hold_seconds * SECOND_NS
 
 
 def _is_attempt(failure: Unreached, finding: Finding) -> bool:
@@ -145,7 +134,7 @@ def _is_attempt(failure: Unreached, finding: Finding) -> bool:
 
 def _key(finding: Finding) -> _Key:
     """Return a key that identifies a finding for as long as the finding lasts."""
-    return finding.kind, frozenset(() if finding.kind in ("no_leader", "partition") else finding.servers[:1])
+    return finding.kind, frozenset(() if KINDS[finding.kind].of_cluster else finding.servers[:1])
 
 
 def _former_keys(finding: Finding, facts: ClusterFacts) -> Iterator[_Key]:

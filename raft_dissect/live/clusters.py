@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.server_states import ClusterState, ServerState
 from raft_dissect.cluster.thresholds import FOLLOWING_NS
+from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.results.condition import condition
 from raft_dissect.util.units import SECOND_NS
 
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
     from raft_dissect.results.condition import Condition
 
 _POLL_NS = SECOND_NS
-_OF_ABSENCES = ("server_down", "server_gone", "server_unresponsive", "silent_follower")
 
 
 class ClusterPoller:
@@ -77,7 +77,7 @@ def _is_outdated(finding: Finding, facts: ClusterFacts, state: ClusterState) -> 
     """Whether a finding is outdated because a leader was elected or a server returned since the last poll."""
     if finding.ended is not None:
         return False
-    if finding.kind in _OF_ABSENCES:
+    if KINDS[finding.kind].subject == "absence":
         return not any(absence.ended is None and absence.server in finding.servers for absence in facts.absences)
     return finding.kind == "no_leader" and state.leader is not None
 

@@ -355,14 +355,6 @@ class ClientActivity:
         self.encrypted.pop(connection, None)
         put(self.encrypted, connection, place, _MAX_CONNECTIONS)
 
-    def is_failing(self, now_ns: int) -> bool:
-        """Whether the latest write at any server failed, in which case a few more seconds may reveal a fault."""
-        return any(
-            server.written.last_ns < run.latest.place.time_ns > now_ns - QUIET_NS
-            for server in self.servers.values()
-            for run in server.failing.values()
-        )
-
     def reset(self) -> None:
         """Clear the history, but keep the open sessions and transactions."""
         for server in self.servers.values():

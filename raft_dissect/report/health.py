@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.report.server_ids import with_id_strings
-from raft_dissect.report.text.status import ESTIMATED, members_up
+from raft_dissect.report.text.status import ESTIMATED, catching_up, members_up
 from raft_dissect.results.model import SCHEMA
 from raft_dissect.util.escape import visible
 
@@ -50,7 +50,7 @@ def _servers(condition: Condition) -> tuple[ServerName, ...]:
 def _line(condition: Condition, clock: Clock) -> str:
     estimate = ESTIMATED if condition.estimated else ""
     if condition.state == "unknown":
-        return f"unknown: {condition.reason}; {condition.next_step}{estimate}"
+        return "; ".join((f"unknown: {condition.reason}", *catching_up(condition), f"{condition.next_step}{estimate}"))
     since = "" if condition.since is None else f"since {clock.time(condition.since.time_ns, 0)}"
     parts = [] if condition.members is None else [members_up(condition.members, leads=condition.leader is not None)]
     if condition.leader is None:
@@ -61,13 +61,15 @@ def _line(condition: Condition, clock: Clock) -> str:
         head = f"{condition.state}: server {condition.leader} {role}{details and f' ({details})'}; "
     if condition.next_step is not None:
         parts.append(condition.next_step)
+    parts += catching_up(condition)
     return head + "; ".join(parts) + estimate
 
 
 def health_record(conditions: Sequence[Condition], clock: Clock) -> Record:
     """Return the object of `health --json`. Several clusters are listed under `clusters`."""
     records = [
-        with_id_strings(_record(condition, clock), "leader", "voters", "up", "behind") for condition in conditions
+        with_id_strings(_record(condition, clock), "leader", "voters", "up", "behind", "catching_up")
+        for condition in conditions
     ]
     if len(records) == 1:
         return {"schema": SCHEMA, **records[0]}
@@ -81,6 +83,7 @@ def _record(condition: Condition, clock: Clock) -> Record:
         "term": condition.term,
         "since": None if condition.since is None else clock.iso(condition.since.time_ns),
         **_members_record(condition.members, clock),
+        "catching_up": list(condition.catching_up),
         "writes_succeed": condition.writes_succeed,
         "reason": condition.reason,
         "next_step": condition.next_step,

@@ -8,12 +8,12 @@ from raft_dissect.cluster.facts import Leaderless
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
-from raft_dissect.diagnosis.kinds import is_ongoing, rank
-from raft_dissect.diagnosis.next_step import about_slow_writes, capture_at, first_sentence, next_step
+from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
+from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
+from raft_dissect.diagnosis.next_step import capture_at, next_steps
 from raft_dissect.diagnosis.words import server, servers
-from raft_dissect.diagnosis.writes import writes_succeed
 from raft_dissect.util.addresses import split
-from raft_dissect.util.units import counted
+from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknownCause, ServerName
     from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.cluster.state.quorum import Quorum
-    from raft_dissect.diagnosis.findings import Finding
+    from raft_dissect.diagnosis.findings import Effect, Finding, Step
     from raft_dissect.results.model import CaptureFacts, Report
     from raft_dissect.values import Place
 
@@ -35,8 +35,12 @@ _LEADER_UNKNOWN: dict[LeaderUnknownCause, tuple[str, str]] = {
     "unreadable": ("the last leader's messages could not be read", "capture without gaps"),
 }
 """Maps each cause of an unknown leader to a description, and to advice on capturing the leader's traffic."""
-_ISOLATING = ("peers_down", "handshakes_aborted")
-"""The kinds of findings that explain why a server sees no leader."""
+_DOUBTS = {
+    "slow": "its latest writes took {}",
+    "unanswered": "a request has been waiting for {}",
+    "failing": "writes have been failing for {}",
+}
+"""Maps each kind of `WriteDoubt` to its description."""
 
 
 class Condition(NamedTuple):
@@ -61,6 +65,12 @@ class Condition(NamedTuple):
     """The root causes that are still active, most severe first."""
     writes_succeed: bool | None = None
     """None if the capture does not show whether writes succeed."""
+    faults: tuple[str, ...] = ()
+    """What degrades the cluster, one clause for each fault."""
+    catching_up: tuple[ServerName, ...] = ()
+    """The stand-bys and spares that are still receiving their log or a snapshot. They do not degrade the cluster."""
+    has_doubts: bool = False
+    """Whether the state is `unknown` because of the latest writes, so that a longer capture would decide it."""
 
 
 def conditions(report: Report, ports: Collection[int] = (), least: int = USUAL_VOTERS) -> tuple[Condition, ...]:
@@ -86,11 +96,30 @@ def condition(
     lasting = tuple(filter(is_ongoing, ranked))
     is_led = found.leader is not None and found.members is not None and not found.members.lacking
     has_quorum = False if found.state == "no_leader" else is_led or None
+    others = () if found.members is None else found.members.others
     return found._replace(
         absences=tuple(absence for absence in absences.values() if absence.server != found.leader),
         findings=lasting,
-        writes_succeed=writes_succeed(facts, lasting, has_quorum=has_quorum),
+        writes_succeed=_writes_succeed(facts, lasting, has_quorum=has_quorum),
+        catching_up=tuple(backlog.follower for backlog in facts.backlogs if backlog.follower in others),
     )
+
+
+def _writes_succeed(facts: ClusterFacts, lasting: Sequence[Finding], *, has_quorum: bool | None) -> bool | None:
+    """Return whether writes succeed at the end of the analyzed period; None if the capture does not show it.
+
+    `lasting` are the ongoing root causes. `has_quorum` is whether a leader has a quorum; None if that is unknown.
+    """
+    if has_quorum is False:
+        return False
+    parts: list[Finding | Effect] = [*lasting, *(effect for finding in lasting for effect in finding.effects)]
+    fails = any(KINDS[part.kind].subject == "writes" and not part.ended and part.severity != "note" for part in parts)
+    write, end = facts.last_write, facts.end
+    if write is None or end is None or end.time_ns - write.time_ns > WRITING_NS:
+        return False if fails else None
+    if fails:  # some clients may get through while others fail
+        return False if end.time_ns - write.time_ns >= FAILING_NS else None
+    return True if has_quorum and not any(gap.last > write for gap in facts.leaderless) else None
 
 
 def _confirmed(facts: ClusterFacts, ports: Collection[int]) -> ClusterFacts:
@@ -115,7 +144,8 @@ def _without_cluster(capture: CaptureFacts) -> Condition:
 
 def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> Condition:
     found = health(facts, least)
-    step = next_step(facts, found, findings)
+    steps = next_steps(facts, found, findings)
+    step = _joined(steps)
     leader, term = (None, None) if found.leader is None else (found.leader.leader, found.leader.term or None)
     known = Condition(
         found.state, found.members, leader, term, estimated=facts.estimated and facts.confirmed and bool(facts.leaders)
@@ -126,22 +156,28 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         return known._replace(since=since, next_step=step or "wait for the next election")
     if found.leader is None:
         reason, advice = _why_no_leader_is_seen(facts, findings)
-        # A step can begin with its own reason, which is then stated only once.
-        return known._replace(reason=reason, next_step=(step or advice).replace(f"{reason}: ", "", 1))
-    if found.state == "unknown" and (step is None or found.members.lacking):
+        steps = tuple(step._replace(fault="") if step.fault == reason else step for step in steps)  # say it once
+        return known._replace(reason=reason, next_step=_joined(steps) or advice)
+    if found.state == "unknown" and (not steps or found.members.lacking):
         reason = _why_followers_are_unknown(found.leader.leader, found.members)
         return known._replace(reason=reason, next_step=step or capture_at(facts, found))
+    if not steps and (doubt := facts.write_doubt) is not None:
+        reason = f"{server(found.leader.leader)} is leader, but {_DOUBTS[doubt.kind].format(duration(doubt.seconds))}"
+        return known._replace(state="unknown", reason=reason, next_step="capture for longer", has_doubts=True)
     was_elected = any(election.candidate == leader and election.term == term for election in facts.elections)
     since = found.leader.first if was_elected or found.leader != facts.leaders[0] else None
-    todo = "; ".join(filter(None, (step, about_slow_writes(findings)))) or None
-    return known._replace(state="degraded" if todo else "healthy", since=since, next_step=todo)
+    faults = tuple(step.fault for step in steps if step.fault)
+    return known._replace(state="degraded" if steps else "healthy", since=since, next_step=step, faults=faults)
+
+
+def _joined(steps: Sequence[Step]) -> str | None:
+    return "; ".join(step.text for step in steps) or None
 
 
 def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding]) -> tuple[str, str]:
-    isolated = next((finding for finding in findings if finding.kind in _ISOLATING and is_ongoing(finding)), None)
+    isolated = next((finding for finding in findings if KINDS[finding.kind].isolates and is_ongoing(finding)), None)
     if isolated is not None:
-        reason = first_sentence(isolated.text)
-        return reason if isolated.kind == "peers_down" else reason.partition(": ")[0], first_sentence(isolated.advice)
+        return isolated.statement if isolated.kind == "peers_down" else isolated.summary, isolated.action
     return _LEADER_UNKNOWN[facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"]
 
 

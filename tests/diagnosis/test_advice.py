@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raft_dissect import analyze
-from raft_dissect.diagnosis.next_step import first_sentence
 from tests.support.build.clients import CLIENTS
 from tests.support.drive.command import run
 from tests.support.paths import SITUATIONS, TEST_DATA
@@ -35,7 +34,7 @@ PRECONDITION = re.compile(r"quorum|tolerate its failure")
 )
 def test_a_risky_step_has_its_precondition_and_is_not_in_the_sentence_that_health_prints(capture: Path) -> None:
     for finding in analyze(capture).findings:
-        assert not RISKY.search(first_sentence(finding.advice))
+        assert not RISKY.search(finding.action)
         assert PRECONDITION.search(finding.advice) or not RISKY.search(finding.advice)
 
 

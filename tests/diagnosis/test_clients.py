@@ -191,18 +191,19 @@ def test_a_successful_write_ends_the_failures() -> None:
 
 
 @pytest.mark.parametrize(
-    ("times", "error"),
+    ("times", "error", "state"),
     [
-        (every_second(1000), failure(2067, "UNIQUE constraint failed: t.v")),
-        (every_second(1000), failure(1, "no such table: t")),
-        (range(18_000, END, 100), FULL),
-        (range(18_000, END, 100), LOCKED),
+        (every_second(1000), failure(2067, "UNIQUE constraint failed: t.v"), "healthy"),
+        (every_second(1000), failure(1, "no such table: t"), "healthy"),
+        (range(18_000, END, 100), FULL, "unknown"),
+        (range(18_000, END, 100), LOCKED, "unknown"),
     ],
     ids=["constraint", "syntax", "brief-full", "brief-lock"],
 )
-def test_errors_of_the_application_and_brief_failures_are_no_fault(times: range, error: bytes) -> None:
+def test_errors_of_the_application_and_brief_failures_are_no_fault(times: range, error: bytes, state: str) -> None:
+    """Writes that have only just begun to fail leave the state in doubt."""
     findings, health = diagnosed(heartbeats(END), Client(A).repeat(times, INSERT, error))
-    assert (findings, health.state) == ([], "healthy")
+    assert (findings, health.state) == ([], state)
 
 
 def test_a_client_that_keeps_writing_to_a_follower_is_advised_to_use_the_leader() -> None:

@@ -12,6 +12,7 @@ from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, RaftLink,
 from raft_dissect.cluster.servers.directory import Binding, Directory, hosts_of
 from raft_dissect.cluster.state.conclusions import concluded
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+from raft_dissect.cluster.state.writes import with_estimated_writes
 from raft_dissect.cluster.timing import Timing, timing
 from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.tls.estimates.estimates import heartbeat, leaders
@@ -102,6 +103,7 @@ class EstimatedAnalysis:
             estimated=True,
             confirmed=self._is_confirmed,
         )
+        facts = with_estimated_writes(facts, evidence, self._links)
         return concluded(facts, evidence, gaps[-1] if gaps else None, since_ns)
 
     @property

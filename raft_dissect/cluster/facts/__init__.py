@@ -53,9 +53,11 @@ from raft_dissect.cluster.facts.replication import (
     Lag,
     ReplicationFact,
     Silence,
+    SlowStores,
     Snapshot,
     SnapshotOutcome,
     Truncation,
+    WriteDoubt,
     Written,
 )
 from raft_dissect.cluster.facts.servers import Consequence, Incompatibility, KnownBy, ServerFact, ServerName, TwoHosts
@@ -102,6 +104,7 @@ __all__ = [
     "ServerFact",
     "ServerName",
     "Silence",
+    "SlowStores",
     "Snapshot",
     "SnapshotOutcome",
     "TermCause",
@@ -115,6 +118,7 @@ __all__ = [
     "Unreached",
     "UnreachedKind",
     "UnseenLeader",
+    "WriteDoubt",
     "Written",
     "leader_at",
 ]

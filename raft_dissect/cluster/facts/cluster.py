@@ -22,8 +22,10 @@ from raft_dissect.cluster.facts.replication import (
     CatchUp,
     ReplicationFact,
     Silence,
+    SlowStores,
     Snapshot,
     Truncation,
+    WriteDoubt,
     Written,
 )
 from raft_dissect.cluster.facts.servers import Incompatibility, ServerFact, ServerName, TwoHosts
@@ -98,6 +100,9 @@ class ClusterFacts(NamedTuple):
     """For each server, the median latency in seconds of its clients' latest 1000 commits."""
     list_mismatch: ListMismatch | None = None
     """What could not be matched between the latest member list and the capture."""
+    slow_stores: tuple[SlowStores, ...] = ()
+    write_doubt: WriteDoubt | None = None
+    """Why the cluster cannot be called healthy, even if no fault is proven."""
 
     @property
     def timing(self) -> Timing:

@@ -8,7 +8,7 @@ from raft_dissect.util.percentiles import Spread
 from raft_dissect.values import Place
 
 SnapshotOutcome = Literal["installed", "already_had", "refused", "cut", "unanswered", "in_progress"]
-BacklogEvidence = Literal["entries", "surplus", "resent", "saturated", "snapshots"]
+BacklogEvidence = Literal["entries", "surplus", "resent", "saturated", "snapshots", "transfer"]
 
 
 class Snapshot(NamedTuple):
@@ -167,6 +167,8 @@ class Backlog(NamedTuple):
     - `resent`: each transfer to it is at least as large as the previous one.
     - `saturated`: its connection has been continuously backlogged.
     - `snapshots`: it is the only follower that is sent one large transfer after another.
+
+    With `transfer`, in any kind of traffic, one long message to it is still in transit, so it sends no responses.
     """
 
     follower: ServerName
@@ -193,6 +195,29 @@ class Backlog(NamedTuple):
         if self.entries is None or self.entries_per_second is None or self.entries_per_second >= 0:
             return None
         return self.entries / -self.entries_per_second
+
+
+class SlowStores(NamedTuple):
+    """A period in which a follower was slow to acknowledge new entries."""
+
+    leader: ServerName
+    follower: ServerName
+    first: Place
+    last: Place
+    is_over: bool
+    """Whether the follower was fast again afterwards."""
+    writes: int
+    """The number of slow writes."""
+    mean_seconds: float
+    """Their mean latency without the network round trip. In encrypted traffic, this is a lower bound."""
+
+
+class WriteDoubt(NamedTuple):
+    """A sign that the latest writes do not go well. One sample suffices, so it does not prove a fault."""
+
+    kind: Literal["slow", "unanswered", "failing"]
+    seconds: float
+    """How long a write took, how long it has been waiting, or how long writes have been failing."""
 
 
 class Written(NamedTuple):

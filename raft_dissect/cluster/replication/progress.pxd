@@ -9,7 +9,7 @@ from raft_dissect.cluster.replication.requests cimport Request, PendingRequests
 from raft_dissect.util.percentiles cimport Histogram
 
 cdef long _COMMAND
-cdef long long _STALL_NS, _MOMENT_NS
+cdef long long _STALL_NS, _MOMENT_NS, _SLOW_NS
 
 
 cdef class Progress:
@@ -32,6 +32,7 @@ cdef class Progress:
     cdef readonly Histogram intervals
     cdef readonly Histogram times
     cdef readonly Histogram stores
+    cdef readonly object slow
     cdef readonly Lags lags
     cdef readonly list catch_ups
     cdef readonly list replaced
@@ -54,6 +55,7 @@ cdef class Progress:
     cdef long long _stored_ns
     cdef object _silences
     cdef public bint is_silent
+    cdef bint _is_slow
     cdef bint _is_synced
     cdef list _early
 

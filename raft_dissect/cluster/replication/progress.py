@@ -8,6 +8,7 @@ from raft_dissect.cluster.replication.catchups import CatchUpState
 from raft_dissect.cluster.replication.extents import Extent
 from raft_dissect.cluster.replication.lags import Lags
 from raft_dissect.cluster.replication.requests import PendingRequests
+from raft_dissect.observed.slow_writes import SLOW_NS, SlowWrites
 from raft_dissect.util.percentiles import Histogram
 from raft_dissect.values import Place
 from raft_dissect.wire import table
@@ -35,7 +36,7 @@ _STALL_NS = 1_000_000_000
 """If a response that needs no disk write takes this long, the follower or the network has stalled."""
 _MOMENT_NS = 10_000_000
 """Writes acknowledged within this time count as one sample, because a single disk stall delays all of them."""
-_COMMAND = table.COMMAND
+_COMMAND, _SLOW_NS = table.COMMAND, SLOW_NS  # C constants in the compiled build
 _NOTHING: list[Any] = []
 _NO_TERMS: dict[int, tuple[Place, Place]] = {}
 """Shared empty containers, replaced on first use. A large cluster has thousands of pairs that never need them."""
@@ -55,6 +56,7 @@ class Overwrite:
 class Progress:
     __slots__ = (
         "_early",
+        "_is_slow",
         "_is_synced",
         "_request_number",
         "_requested_ns",
@@ -91,6 +93,7 @@ class Progress:
         "sees_responses",
         "sent_ns",
         "sizes",
+        "slow",
         "stores",
         "term",
         "times",
@@ -133,6 +136,9 @@ class Progress:
         There is at most one sample per `_MOMENT_NS`. Requests sent before `_stalled_ns` are excluded, because the
         follower was not responding at all then.
         """
+        self.slow: SlowWrites | None = None
+        """The slow samples of `stores`; None until there is one."""
+        self._is_slow = False
         self.lags = Lags()
         self.catch_ups: list[CatchUpState] = _NOTHING
         self.replaced: list[Overwrite] = _NOTHING
@@ -277,6 +283,9 @@ class Progress:
                 if request.writes and first_ns - self._stored_ns >= _MOMENT_NS and request.time_ns >= self._stalled_ns:
                     self._stored_ns = first_ns
                     self.stores.add(elapsed)
+                    if self._is_slow or elapsed >= _SLOW_NS:
+                        self.slow = self.slow or SlowWrites()
+                        self._is_slow = self.slow.add(first_ns, elapsed)
         if term == self.term:
             self._reached(request, index, time_ns, frame, file)
 

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, Lag, ReplicationFact, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.values import Place
 
 _FAR_BEHIND = 1000
@@ -26,17 +27,48 @@ _LONG_BEHIND_NS = 5 * SECOND_NS
 """No working disk takes this long to persist an entry."""
 _TRANSFER_NS = 30 * SECOND_NS
 """On a slow link, a follower with a large backlog may need this long to receive one request and to respond."""
+_IN_TRANSIT_NS = 3 * SECOND_NS
+"""A message that takes this long to send is a snapshot, or a long part of the log."""
 _TREND_NS = 30 * SECOND_NS
 _MIN_TREND_NS = 2 * SECOND_NS
 _NOISE = 0.05
 """Changes in lag below this fraction of its peak are noise, not a trend."""
 
 
-def backlogs(facts: ClusterFacts) -> tuple[Backlog, ...]:
+def backlogs(facts: ClusterFacts, evidence: Evidence) -> tuple[Backlog, ...]:
     """Return the backlogs of the running followers, measured from acknowledgements or estimated from TLS traffic."""
     missing = {absence.server for absence in facts.absences if absence.ended is None}
     found = (*(backlog for backlog in facts.backlogs if not _follows_returns(backlog, facts)), *_acknowledged(facts))
-    return tuple(backlog for backlog in found if backlog.follower not in missing)
+    known = missing | {backlog.follower for backlog in found}
+    transfers = {backlog.follower: backlog for backlog in _transfers(facts, evidence) if backlog.follower not in known}
+    return (*(backlog for backlog in found if backlog.follower not in missing), *transfers.values())
+
+
+def _transfers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Backlog]:
+    """Yield the hosts to which the leader has been sending one long message, whether or not they are known members.
+
+    A member that joins or returns says nothing until its snapshot is complete, so a late capture shows only this.
+    """
+    leader = next((found.leader for found in reversed(facts.leaders) if found.ended_by == "capture_end"), None)
+    if leader is None:
+        return
+    end_ns = evidence.end.time_ns
+    recently_ns = end_ns - facts.timing.following_ns
+    for receiver, route in ((to, route) for name, to, route in evidence.contacts if name == leader):
+        responded = evidence.raft_from(receiver, leader).last_until(end_ns)
+        if responded is not None and end_ns - responded.time_ns < _IN_TRANSIT_NS:
+            continue
+        for connection in (found for found in route.open if found.end is None and found.sent.last_ns >= recently_ns):
+            run = connection.saturation
+            if run is not None and run.last_ns >= recently_ns:
+                backlog = Backlog(receiver, leader, "transfer", run.first, bytes=run.bytes)
+            elif responded is not None and not facts.estimated and evidence.is_bulk(leader, receiver):
+                backlog = Backlog(receiver, leader, "transfer", responded)
+            else:
+                continue
+            since_ns = backlog.place.time_ns
+            if end_ns - since_ns >= _IN_TRANSIT_NS and connection.served.last_ns < since_ns + thresholds.TOGETHER_NS:
+                yield backlog
 
 
 def _follows_returns(backlog: Backlog, facts: ClusterFacts) -> bool:

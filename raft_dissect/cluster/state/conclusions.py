@@ -53,7 +53,7 @@ def concluded(
     if evidence.has_drops:
         missing = tuple(drops.observed_absences(missing, evidence))
     facts = corrected(facts._replace(silences=silences, link_faults=current.link_faults, absences=missing), evidence)
-    facts = facts._replace(backlogs=backlogs(facts))
+    facts = facts._replace(backlogs=backlogs(facts, evidence))
     if not evidence.has_drops:
         return settled(facts, last_gap, evidence)
     facts = facts._replace(backlogs=tuple(drops.observed_backlogs(facts, evidence)))

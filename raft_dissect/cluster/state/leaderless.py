@@ -46,7 +46,7 @@ def settled(facts: ClusterFacts, last: Leaderless | None, evidence: Evidence | N
 
 def _past_outages(facts: ClusterFacts, ended: list[LeaderUnknown], evidence: Evidence | None) -> Iterator[Leaderless]:
     """Yield those of the ended periods that were leaderless, judged as of the last moment without a quorum."""
-    gaps = sorted(gap for gap in ended if gap.cause in ("one_place", "begun_midway", "one_sender"))
+    gaps = sorted(gap for gap in ended if gap.cause not in ("unseen_leader", "unreadable"))
     for shortage in shortages(facts) if gaps else ():
         for gap in gaps:
             last = min(gap.last, shortage.ended or gap.last)

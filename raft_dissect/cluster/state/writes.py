@@ -1,25 +1,32 @@
-"""The time of the last successful write, and the write latency that clients experience."""
+"""How writes are going: the last successful one, their latency, and whether the latest ones give cause for doubt."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.observed.client_activity import LONG_NS
+from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.facts import SlowStores, WriteDoubt
+from raft_dissect.cluster.state.quorum import quorum
+from raft_dissect.observed.client_activity import EXECUTING, LONG_NS
+from raft_dissect.observed.slow_writes import SLOW_NS
 from raft_dissect.util.percentiles import median
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Collection, Iterable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.replication.progress import Progress
+    from raft_dissect.observed.client_activity import ServerActivity
+    from raft_dissect.observed.slow_writes import SlowRun
+    from raft_dissect.tls.estimates.links import EncryptedLink
 
 _MIN_SAMPLES = 10
 
 
-def with_writes(facts: ClusterFacts, evidence: Evidence, progresses: Iterable[Progress]) -> ClusterFacts:
-    """Return the facts with `last_commit`, `last_write` and `client_latencies`."""
+def with_writes(facts: ClusterFacts, evidence: Evidence, progresses: Sequence[Progress]) -> ClusterFacts:
+    """Return the facts with `last_commit`, `last_write`, `client_latencies`, `slow_stores` and `write_doubt`."""
     end_ns = evidence.end.time_ns
     commit_ns = max((progress.log.first_sent_ns(progress.log.commit_index) for progress in progresses), default=0)
     commit = Place(min(commit_ns, end_ns), 0) if commit_ns else None
@@ -31,4 +38,108 @@ def with_writes(facts: ClusterFacts, evidence: Evidence, progresses: Iterable[Pr
     for name, server in evidence.clients:
         samples.setdefault(name, []).extend(server.latencies)
     latencies = tuple((name, median(found) / 1e9) for name, found in samples.items() if len(found) >= _MIN_SAMPLES)
-    return facts._replace(last_commit=commit, last_write=write, client_latencies=latencies)
+    stores: list[SlowStores] = []
+    for progress in progresses:
+        if progress.slow is not None:
+            pair = progress.leader.resolved.name, progress.follower.resolved.name
+            stores += _slow_stores(*pair, progress.slow.runs, _round_trip(*pair, facts, evidence))
+    facts = facts._replace(last_commit=commit, last_write=write, client_latencies=latencies, slow_stores=tuple(stores))
+    return facts._replace(write_doubt=next(_doubts(facts, evidence), None))
+
+
+def with_estimated_writes(facts: ClusterFacts, evidence: Evidence, links: Iterable[EncryptedLink]) -> ClusterFacts:
+    """Return the facts of an encrypted cluster with `slow_stores` and `write_doubt`."""
+    stores: list[SlowStores] = []
+    for link in links:
+        # A dropped response looks like a late one, because TLS records do not show which request they answer.
+        if runs := [run for run in link.slow.runs if not evidence.drops.within(run.first_ns, run.last_ns)]:
+            pair = link.sender, link.receiver.host
+            stores += _slow_stores(*pair, runs, _round_trip(*pair, facts, evidence))
+    facts = facts._replace(slow_stores=tuple(stores))
+    return facts._replace(write_doubt=next(_doubts(facts, evidence), None))
+
+
+def stalls_commits(facts: ClusterFacts, leader: ServerName, followers: Collection[ServerName], at: Place) -> bool:
+    """Whether a leader cannot commit without at least one of these followers, as far as the capture shows."""
+    members = quorum(facts, at)
+    slow = [name for name in members.voters if name in followers and name != leader]
+    return members.shows_all and len(members.voters) - len(members.missing) - len(slow) < members.needed and bool(slow)
+
+
+def _round_trip(leader: ServerName, follower: ServerName, facts: ClusterFacts, evidence: Evidence) -> float:
+    """Return the seconds that the network may add to a response: TCP's round trip, or else the fastest response."""
+    measured = evidence.round_trips(leader, follower)
+    if measured is not None and measured.samples >= _MIN_SAMPLES:
+        return measured.p50
+    pairs = (pair for pair in facts.replication if (pair.leader, pair.follower) == (leader, follower))
+    return next((pair.ack_seconds.min for pair in pairs if pair.ack_seconds), measured.min if measured else 0.0)
+
+
+def _slow_stores(
+    leader: ServerName, follower: ServerName, runs: Iterable[SlowRun], round_trip: float
+) -> Iterator[SlowStores]:
+    """Yield the runs that the network does not explain."""
+    for run in runs:
+        mean = run.total_ns / run.writes / 1e9 - round_trip
+        if mean >= SLOW_NS / 1e9:
+            yield SlowStores(
+                leader=leader,
+                follower=follower,
+                first=Place(run.first_ns, 0),
+                last=Place(run.last_ns, 0),
+                is_over=run.is_over,
+                writes=run.writes,
+                mean_seconds=mean,
+            )
+
+
+def _doubts(facts: ClusterFacts, evidence: Evidence) -> Iterator[WriteDoubt]:
+    """Yield the signs of trouble with the current leader's latest writes, most serious first."""
+    leader = next((found.leader for found in reversed(facts.leaders) if found.ended_by == "capture_end"), None)
+    if leader is None:
+        return
+    end_ns = evidence.end.time_ns
+    activities = [clients for name, clients in evidence.clients if name == leader]
+    for clients in activities:
+        yield from _failing(clients, facts, end_ns)
+    waits = {pair.follower: pair.behind_since_ns for pair in facts.replication if pair.leader == leader}
+    waiting = {name: since_ns for name, since_ns in waits.items() if since_ns is not None}
+    asked = [min(waiting.values())] if waiting and stalls_commits(facts, leader, waiting, evidence.end) else []
+    asked += [since_ns for clients in activities for since_ns in _unanswered(clients)]
+    for since_ns in sorted(asked):
+        if end_ns - since_ns >= LONG_NS and not evidence.drops.within(since_ns, end_ns):
+            yield WriteDoubt("unanswered", (end_ns - since_ns) / 1e9)
+    runs = (run for run in facts.slow_stores if run.leader == leader and not run.is_over)
+    slow = {run.follower: run for run in runs if _is_current(run.last.time_ns, end_ns)}
+    if slow and stalls_commits(facts, leader, slow, evidence.end):
+        yield WriteDoubt("slow", min(run.mean_seconds for run in slow.values()))
+    for clients in activities:
+        if clients.latencies and clients.latencies[-1] >= SLOW_NS and _is_current(clients.written.last_ns, end_ns):
+            network = max((_round_trip(leader, name, facts, evidence) for name in waits), default=0)
+            if clients.latencies[-1] - network * 1e9 >= SLOW_NS:
+                yield WriteDoubt("slow", clients.latencies[-1] / 1e9)
+
+
+def _is_current(time_ns: int, end_ns: int) -> bool:
+    return end_ns - time_ns <= thresholds.WRITING_NS
+
+
+def _failing(clients: ServerActivity, facts: ClusterFacts, end_ns: int) -> Iterator[WriteDoubt]:
+    """Yield the recent failures. Lock contention is normal as long as writes succeed in between."""
+    written_ns = max(clients.written.last_ns, facts.last_commit.time_ns if facts.last_commit else 0)
+    for run in clients.failing.values():
+        latest_ns = run.latest.place.time_ns
+        is_unresolved = written_ns < latest_ns and end_ns - written_ns >= LONG_NS and _is_current(latest_ns, end_ns)
+        holder = run.latest.holder
+        is_released = holder is not None and all(request != holder for _, request in clients.open_writes())
+        if (is_unresolved and not is_released) or (
+            run.fault == "storage" and end_ns - latest_ns <= thresholds.FAILING_NS
+        ):
+            yield WriteDoubt("failing", (end_ns - run.first.time_ns) / 1e9)
+
+
+def _unanswered(clients: ServerActivity) -> Iterator[int]:
+    """Yield the times of the statements that are still waiting for a response on an open connection."""
+    for session in clients.sessions:
+        if session.is_waiting and session.type in EXECUTING and session.observed.end is None:
+            yield session.asked_ns

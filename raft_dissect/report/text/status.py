@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.diagnosis.words import capital, server
 from raft_dissect.report.words import LEADER_UNKNOWN
 from raft_dissect.util.units import counted
 
@@ -25,9 +26,19 @@ def status(facts: ClusterFacts, condition: Condition, writer: Writer) -> str:
     assert members is not None  # only a capture without any cluster has none
     quorum = members_up(members, leads=condition.leader is not None) + (ESTIMATED if condition.estimated else "")
     sentences = [_leadership(facts, condition, writer), quorum]
-    if condition.state == "degraded" and not (members.missing or members.behind):
-        sentences.append("An ongoing fault degrades the cluster")
+    remarks = catching_up(condition)
+    if condition.has_doubts and condition.reason is not None:
+        remarks.append(condition.reason)
+    if not (members.missing or members.behind):  # those are counted above, and named by the first findings
+        remarks += condition.faults
+    names = (*members.voters, *members.others, *(name for finding in condition.findings for name in finding.servers))
+    sentences += (capital(writer.shortened(remark, names)) for remark in remarks)
     return ". ".join(sentences) + "."
+
+
+def catching_up(condition: Condition) -> list[str]:
+    """Return a clause for each non-voter that is still receiving its log or a snapshot."""
+    return [f"{server(name)}, a non-voter, is still catching up" for name in condition.catching_up]
 
 
 def _leadership(facts: ClusterFacts, condition: Condition, writer: Writer) -> str:

@@ -6,6 +6,7 @@ from raft_dissect.observed.activity cimport Activity
 
 cdef long long _MIN_INTERVAL_NS, _MIN_REQUESTS, _MIN_RUN_NS, _MAX_MEAN_NS, _BURST_PAUSE_NS, _MIN_BURST, _MIN_CUT
 cdef long long _IN_USE, _MIN_MESSAGE, _PAUSE_NS, _MAX_PAUSE_NS, _DEFAULT_PAUSE_NS, _VOTE, _MAX_VOTE, _MAX_HEARTBEAT
+cdef long long _SLOW_NS
 
 
 cdef class Run:
@@ -26,6 +27,8 @@ cdef class EncryptedLink:
     cdef public object _burst_first
     cdef public dict _burst_sizes
     cdef public object _bursts
+    cdef public bint _is_slow
+    cdef public long long _entries_ns
     cdef public long long _heartbeat_ns
     cdef public long long _last_ns
     cdef public dict _leading_ns
@@ -49,13 +52,17 @@ cdef class EncryptedLink:
     cdef public EncryptedLink reverse
     cdef public object runs
     cdef public object sender
+    cdef public object slow
     cdef public object source
     cdef public object throughput
 
     @cython.locals(time_ns="long long", is_tail=bint, run=Run)
     cdef _take(self, long long size, object place, bint is_turn, bint is_first)
 
-    @cython.locals(run=Run, interval_ns="long long", pause_ns="long long", is_vote=bint)
+    @cython.locals(elapsed_ns="long long")
+    cdef _acknowledged(self, long long time_ns)
+
+    @cython.locals(run=Run, interval_ns="long long", pause_ns="long long", is_vote=bint, is_late=bint)
     cdef _request(self, long long size, object place, long long time_ns, bint is_turn)
 
     @cython.locals(since_ns="long long")

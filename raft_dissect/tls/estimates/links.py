@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.observed.activity import PAUSE_NS, Activity
 from raft_dissect.observed.observations import Connections
+from raft_dissect.observed.slow_writes import SLOW_NS, SlowWrites
 from raft_dissect.tls.estimates.roles import MAX_HEARTBEAT, MAX_VOTE, MIN_MESSAGE, VOTE, is_response
 from raft_dissect.tls.estimates.throughput import Throughput
 
@@ -20,7 +21,7 @@ MAX_KEPT = 10_000
 """Maximum number of request runs, and of bursts, kept per link; the oldest are dropped."""
 _MAX_INTERVALS = 1000
 _MAX_LISTED = 1000
-_MIN_MESSAGE, _PAUSE_NS = MIN_MESSAGE, PAUSE_NS  # C constants in the compiled build
+_MIN_MESSAGE, _PAUSE_NS, _SLOW_NS = MIN_MESSAGE, PAUSE_NS, SLOW_NS  # C constants in the compiled build
 _VOTE, _MAX_VOTE, _MAX_HEARTBEAT = VOTE, MAX_VOTE, MAX_HEARTBEAT
 MAX_PAUSE_NS = 7_500_000_000
 """The longest pause of a healthy leader, with a network latency setting of 2 s."""
@@ -80,7 +81,9 @@ class EncryptedLink:
         "_burst_first",
         "_burst_sizes",
         "_bursts",
+        "_entries_ns",
         "_heartbeat_ns",
+        "_is_slow",
         "_last_ns",
         "_leading_ns",
         "_measured_ns",
@@ -103,6 +106,7 @@ class EncryptedLink:
         "reverse",
         "runs",
         "sender",
+        "slow",
         "source",
         "throughput",
     )
@@ -133,6 +137,11 @@ class EncryptedLink:
         self.responses = Activity()
         self.throughput = Throughput()
         """The bytes of its requests in each recent second."""
+        self.slow = SlowWrites()
+        """The long waits from a request with entries to the next response, which bound the time to persist them."""
+        self._is_slow = False
+        self._entries_ns = 0
+        """When the oldest request with entries since the last response was complete; 0 if there is none."""
         self.runs: deque[Run] = deque(maxlen=MAX_KEPT)
         self.intervals: deque[int] = deque(maxlen=_MAX_INTERVALS)
         """Nanoseconds between the latest requests within runs."""
@@ -172,6 +181,8 @@ class EncryptedLink:
             # The first record of a connection is usually the Raft handshake, which has the size of a response.
             if run is not None and not is_first and time_ns - run._last_ns <= _PAUSE_NS:
                 run.answered += 1
+            if self.reverse is not None and 0 < self.reverse._entries_ns <= time_ns:
+                self.reverse._acknowledged(time_ns)
         if time_ns > self._last_ns or place > self.last:
             self.last, self._last_ns = place, time_ns
         if is_turn or self._was_response:
@@ -180,8 +191,17 @@ class EncryptedLink:
         if run is not None and run._last_ns == time_ns and run.last == place and run.is_leading():
             self._leading_ns[self.sender] = place.time_ns
 
+    def _acknowledged(self, time_ns: int) -> None:
+        elapsed_ns, self._entries_ns = time_ns - self._entries_ns, 0
+        if self._is_slow or elapsed_ns >= _SLOW_NS:
+            self._is_slow = self.slow.add(time_ns, elapsed_ns)
+
     def _request(self, size: int, place: Place, time_ns: int, is_turn: bool) -> None:
         self.throughput.add(size, place)
+        # A connection's first records are held until it proves to be Raft, so their responses may have come first.
+        is_late = self.reverse is not None and self.reverse._last_ns > time_ns
+        if size >= _MIN_CUT and not (self._entries_ns and is_turn) and not is_late:
+            self._entries_ns = time_ns
         run = self._run
         interval_ns = 0 if run is None else time_ns - run._last_ns
         is_vote = size == _VOTE and is_turn

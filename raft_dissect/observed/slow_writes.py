@@ -1,0 +1,45 @@
+"""Runs of slow writes. Unlike a percentile, they show a slowdown from its first sample on."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import NamedTuple
+
+SLOW_NS = 300_000_000
+"""A write that takes this long is slow. A working disk needs a few milliseconds."""
+_RECOVERY = 3
+"""This many fast writes in a row end a run. Fewer may have been batched with a slow one."""
+_MAX_RUNS = 16
+
+
+class SlowRun(NamedTuple):
+    """A period in which writes kept taking at least `SLOW_NS`. All times are in nanoseconds."""
+
+    first_ns: int
+    """When the first slow write was sent."""
+    last_ns: int
+    """When the last slow write was acknowledged."""
+    writes: int
+    """The number of slow writes."""
+    total_ns: int
+    is_over: bool = False
+
+
+class SlowWrites:
+    """The latest runs of slow writes to one follower, oldest first."""
+
+    def __init__(self) -> None:
+        self.runs: deque[SlowRun] = deque(maxlen=_MAX_RUNS)
+        self._fast = _RECOVERY
+
+    def add(self, acknowledged_ns: int, elapsed_ns: int) -> bool:
+        """Record a write, and return whether a run is open. While none is, fast writes need not be recorded."""
+        if elapsed_ns >= SLOW_NS:
+            run = self.runs.pop() if self._fast < _RECOVERY else SlowRun(acknowledged_ns - elapsed_ns, 0, 0, 0)
+            self.runs.append(SlowRun(run.first_ns, acknowledged_ns, run.writes + 1, run.total_ns + elapsed_ns))
+            self._fast = 0
+        else:
+            self._fast += 1
+            if self._fast == _RECOVERY:
+                self.runs[-1] = self.runs[-1]._replace(is_over=True)
+        return self._fast < _RECOVERY

@@ -1,0 +1,92 @@
+"""Every outage is reported, and stays reported after it has ended."""
+
+import json
+
+import pytest
+
+from tests.support.build.absences import refused, without_server_2
+from tests.support.build.capture_files import pcap
+from tests.support.build.heartbeats import beat
+from tests.support.build.scripts import Script
+from tests.support.build.tcp_fields import sent_at
+from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
+from tests.support.build.transformations import by_time
+from tests.support.drive.command import run
+
+
+def written(path, script, *others, is_encrypted=False):
+    packets = sealed(script.packets(), None, Sealing(TLS_1_3)) if is_encrypted else script.packets()
+    path.write_bytes(pcap(*by_time([*packets, *sent_at(*others)])))
+    return str(path)
+
+
+def alarms(*arguments):
+    findings = json.loads(run("report", "--json", *arguments).out)["findings"]
+    return [(found["kind"], found["text"]) for found in findings if found["severity"] != "note"]
+
+
+def refusals(first, last, *, by, to=1):
+    return [attempt for peer in by for attempt in refused(*range(first, last, 500), by=peer, to=to)]
+
+
+def member_list(path, voters, standbys=()):
+    roles = dict.fromkeys(voters, 0) | dict.fromkeys(standbys, 1)
+    path.write_text("".join(f"- Address: 10.0.0.{n}:9001\n  ID: {n}\n  Role: {role}\n" for n, role in roles.items()))
+    return str(path)
+
+
+def without_both_followers():
+    """Server 2 is killed at 3 s, and server 3 at 5 s."""
+    return without_server_2(beat(Script(), 0, 3000, 2, 3).at(3000).kill(2), 3000, 5000).at(5000).kill(3)
+
+
+def test_a_quorum_that_is_lost_for_two_seconds_is_a_warning(tmp_path):
+    script = beat(without_both_followers(), 7000, 11_000, 2, 3)
+    file = written(tmp_path / "short.pcap", script, *refusals(3200, 7000, by=[2]), *refusals(5200, 7000, by=[3]))
+    assert alarms(file) == [
+        ("no_quorum", "No quorum for 2 s: servers 2 and 3 were down. The leader could not commit writes.")
+    ]
+    assert run("health", file).code == 0
+
+
+def test_followers_that_restart_one_after_the_other_keep_the_quorum(tmp_path):
+    script = beat(Script(), 0, 3000, 2, 3)
+    for victim, other, first in ((2, 3, 3000), (3, 2, 7000)):
+        script.at(first).kill(victim)
+        for time in range(first, first + 2000, 100):
+            script.at(time).append(1, other, 2, (1, 1)).result(other, 1, 2, 1)
+        beat(script, first + 2000, first + 4000, 2, 3)
+    attempts = [*refusals(3200, 5000, by=[2]), *refusals(7200, 9000, by=[3])]
+    assert alarms(written(tmp_path / "rolling.pcap", script, *attempts)) == []
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_a_long_outage_is_still_reported_after_the_recovery(tmp_path, is_encrypted):
+    """Server 1 steps down, and is elected again when its followers return."""
+    script = without_both_followers()
+    for time in range(23_000, 28_000, 100):
+        for follower in (2, 3):
+            script.at(time).append(1, follower, 3, (1, 1)).result(follower, 1, 3, 1)
+    attempts = [*refusals(3200, 23_000, by=[2]), *refusals(5200, 23_000, by=[3])]
+    file = written(tmp_path / "long.pcap", script, *attempts, is_encrypted=is_encrypted)
+    kind, text = alarms(file)[0]
+    assert kind == "no_leader"
+    assert "18.1 s" in text
+    assert "were down" in text
+
+
+@pytest.mark.parametrize(("down", "state"), [((1, 2), "no_leader"), ((1, 4), "unknown")])
+def test_refusals_by_most_listed_voters_mean_no_leader_without_any_raft_traffic(tmp_path, down, state):
+    file = written(tmp_path / "late.pcap", Script(), *refusals(0, 5000, by=down, to=3))
+    members = member_list(tmp_path / "cluster.yaml", voters=(1, 2, 3), standbys=(4, 5))
+    assert json.loads(run("health", "--json", "--members", members, file).out)["state"] == state
+
+
+@pytest.mark.parametrize(("pause", "kinds"), [(1000, []), (5000, ["leader_silent"])])
+def test_a_follower_reports_a_pause_in_the_heartbeats(tmp_path, pause, kinds):
+    script = Script()
+    for time in (*range(0, 6000, 500), *range(5500 + pause, 18_000, 500)):
+        script.at(time).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
+    members = member_list(tmp_path / "cluster.yaml", voters=(1, 2, 3))
+    file = written(tmp_path / "pause.pcap", script, is_encrypted=True)
+    assert [kind for kind, _ in alarms("--members", members, file)] == kinds
