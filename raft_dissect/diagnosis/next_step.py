@@ -30,9 +30,9 @@ _ABSENCES: dict[AbsenceKind, Step] = {
 def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> tuple[Step, ...]:
     """Return the faults with their actions; none if no fault is known. `findings` are the root causes, worst first."""
     members = health.members
-    lasting = [
-        finding for finding in findings if is_ongoing(finding) and not _affects_only_non_voters(finding, members)
-    ]
+    lasting = list(filter(is_ongoing, findings))
+    if health.leader is not None or health.state == "no_leader":  # otherwise they may be why no leader is visible
+        lasting = [finding for finding in lasting if not _affects_only_non_voters(finding, members)]
     if health.state == "no_leader":
         if members.lacking or len(members.missing) > 1:
             return (Step("", bring_back(members)),)

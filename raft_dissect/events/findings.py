@@ -1,4 +1,4 @@
-"""Emits the report's findings as events: once when a finding becomes certain, and again when it ends."""
+"""Emits the report's findings as events: when a finding becomes certain, and when it ends or is superseded."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.state.drops import is_blind
 from raft_dissect.diagnosis import diagnose_cluster
 from raft_dissect.diagnosis.causes import flattened
-from raft_dissect.diagnosis.kinds import KINDS
+from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 from raft_dissect.events.kinds import ClusterEvent
-from raft_dissect.util.bounded import trim
+from raft_dissect.util.bounded import put
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Place
 
@@ -61,18 +61,20 @@ class FindingEvents:
         self.due_ns = now.time_ns + max(_POLL_NS, _NS_PER_FACT * history)
         self.lasting = diagnose_cluster(facts, evidence)
         found = [finding for finding in flattened(self.lasting) if not KINDS[finding.kind].of_capture]
-        yield from self._ended(found, facts, evidence, cluster)
-        new = [
-            finding
-            for finding in found
-            if finding.caused_by is None and finding.severity != "note" and self._is_new(finding, facts)
-        ]
+        yield from self._resolved(found, facts, cluster)
+        roots = [finding for finding in found if finding.caused_by is None and finding.severity != "note"]
+        new = [finding for finding in roots if self._is_new(finding, facts)]
         self._pending = {_key(finding): self._pending.get(_key(finding), now.time_ns) for finding in new}
+        begun = []
         for finding in sorted(new, key=lambda finding: finding.evidence[:1]):
             if is_last or now.time_ns - self._pending[_key(finding)] >= _wait_ns(finding, facts):
+                begun.append(finding)
                 yield from self._begin(finding, now, cluster)
-        for key in (*self._open, *(_key(finding) for finding in new if not self._is_new(finding, facts))):
-            self._pending.pop(key, None)
+        held = [finding for finding in new if self._is_new(finding, facts) and finding not in begun]
+        self._pending = {_key(finding): self._pending[_key(finding)] for finding in held}
+        if not is_blind(evidence):  # otherwise a finding may have vanished only because packets were dropped
+            successors = [*begun, *(finding for finding in roots if is_ongoing(finding) and finding not in held)]
+            yield from self._withdrawn(found, successors, held, facts, cluster)
 
     def _is_new(self, finding: Finding, facts: ClusterFacts) -> bool:
         keys = [_key(finding), *_former_keys(finding, facts)]
@@ -89,31 +91,60 @@ class FindingEvents:
         else:
             yield self._end(_key(finding), finding, finding.ended, cluster)
 
-    def _end(self, key: _Key, finding: Finding, ended: Place, cluster: int) -> ClusterEvent:
+    def _end(
+        self, key: _Key, finding: Finding, ended: Place, cluster: int, superseded_by: str | None = None
+    ) -> ClusterEvent:
         self._open.pop(key, None)
-        self._closed[key] = max(ended.time_ns, self._closed.pop(key, 0))
-        trim(self._closed, _MAX_REMEMBERED)
-        return ClusterEvent("finding_ended", ended, finding._replace(caused_by=None, cluster=cluster), cluster)
+        put(self._closed, key, max(ended.time_ns, self._closed.pop(key, 0)), _MAX_REMEMBERED)
+        finding = finding._replace(caused_by=None, cluster=cluster)
+        return ClusterEvent("finding_ended", ended, finding, cluster, superseded_by)
 
-    def _ended(
-        self, found: Sequence[Finding], facts: ClusterFacts, evidence: Evidence, cluster: int
-    ) -> Iterator[ClusterEvent]:
-        now = evidence.end
+    def _resolved(self, found: Sequence[Finding], facts: ClusterFacts, cluster: int) -> Iterator[ClusterEvent]:
+        """Yield the end of each open finding that the diagnosis now shows as ended."""
         for key, emitted in list(self._open.items()):
-            same = [finding for finding in found if key in (_key(finding), *_former_keys(finding, facts))]
-            if any(finding.ended is None for finding in same):
+            same = _continuations(key, emitted, found, facts)
+            ends = [finding.ended for finding in same if finding.ended is not None]
+            if ends and len(ends) == len(same):
+                yield self._end(key, same[ends.index(max(ends))], max(ends), cluster)
+
+    def _withdrawn(
+        self,
+        found: Sequence[Finding],
+        successors: Sequence[Finding],
+        held: Sequence[Finding],
+        facts: ClusterFacts,
+        cluster: int,
+    ) -> Iterator[ClusterEvent]:
+        """Yield the end of each open finding that the diagnosis no longer has.
+
+        `successors` have been emitted, and `held` are not certain yet. A finding stays open until its successor has
+        begun, so that a fault never appears to be over in between.
+        """
+        now = Place((facts.end or Place(0, 0)).time_ns, 0)
+        for key, emitted in list(self._open.items()):
+            if _continuations(key, emitted, found, facts):
                 continue
-            subjects = set(emitted.servers) if emitted.kind == "partition" else key[1]
-            last = max(same, key=lambda finding: finding.ended or now, default=None)
-            if last is not None and last.ended is not None:
-                yield self._end(key, last, last.ended, cluster)
-            elif is_blind(evidence):
-                continue  # the finding may have vanished only because packets were dropped
-            elif not KINDS[emitted.kind].tracks_end:
+            successor = next((finding for finding in successors if _may_replace(finding, emitted, facts)), None)
+            if successor is not None:
+                yield self._end(key, emitted._replace(ended=now), now, cluster, successor.kind)
+            elif any(_may_replace(finding, emitted, facts) for finding in held):
+                continue
+            elif KINDS[emitted.kind].tracks_end:
+                yield self._end(key, emitted._replace(ended=now), now, cluster)
+            else:
                 del self._open[key]  # the finding has been evicted from the history
-            elif not any(finding.ended is None and subjects & set(finding.servers) for finding in found):
-                # A better explanation replaces a finding silently. Without one, the fault is over.
-                yield self._end(key, emitted._replace(ended=now), Place(now.time_ns, 0), cluster)
+
+
+def _continuations(key: _Key, emitted: Finding, found: Sequence[Finding], facts: ClusterFacts) -> list[Finding]:
+    """Return the current versions of an emitted finding. One that ended before it began is an earlier fault."""
+    same = (finding for finding in found if key in (_key(finding), *_former_keys(finding, facts)))
+    return [finding for finding in same if finding.ended is None or (finding.ended,) >= emitted.evidence[:1]]
+
+
+def _may_replace(finding: Finding, emitted: Finding, facts: ClusterFacts) -> bool:
+    """Whether a finding concerns a server of an emitted one, under its present name or its former host name."""
+    hosts = (known.host for known in map(facts.server, finding.servers) if known is not None)
+    return not {*finding.servers, *hosts}.isdisjoint(emitted.servers) or not emitted.servers
 
 
 def _wait_ns(finding: Finding, facts: ClusterFacts) -> float:

@@ -243,7 +243,11 @@ KINDS: dict[str, Kind] = {
         "{severity}: {text} {advice}",
         "problem",
     ),
-    "finding_ended": Kind("a warning or problem was resolved", "resolved: {text}", "good"),
+    "finding_ended": Kind(
+        "a warning or problem was resolved, or was replaced by a finding of the kind `superseded_by`",
+        "resolved: {text}",
+        "good",
+    ),
     "diagnostic": Kind(
         "packets or bytes are missing from the capture, or are not valid Raft messages",
         _diagnostic,
@@ -252,6 +256,7 @@ KINDS: dict[str, Kind] = {
     ),
 }
 """The event kinds that the `events` and `live` commands emit, in the order in which the manual lists them."""
+SUPERSEDED = Kind("a `finding_ended` with `superseded_by`", "superseded: {text}", "note")
 BEGINNINGS = {
     "election_ended": "election_begun",
     "follower_returned": "follower_silent",
@@ -325,3 +330,5 @@ class ClusterEvent(NamedTuple):
     """What the event is about, as known when it is emitted: a fact, a finding, a diagnostic or a type defined here."""
     cluster: int = 0
     """The zero-based index of the cluster, in order of appearance."""
+    superseded_by: str | None = None
+    """For `finding_ended`: the kind of the finding that explains the fault better. None if the fault is over."""

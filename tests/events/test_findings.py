@@ -78,3 +78,15 @@ def test_a_finding_that_began_before_any_raft_traffic_ends_when_the_cluster_work
         "finding_begun",
         "finding_ended",
     ]
+
+
+def test_a_finding_that_gets_a_better_explanation_is_superseded():
+    """Large packets to 10.66.0.13 are lost. At first, the capture shows only that it does not respond."""
+    file = str(TEST_DATA / "reported" / "mtu-follower.inside.pcapng.xz")
+    events = [event for event in run("events", "--json", file).records if "severity" in event]
+    assert [(event["event"], event["kind"], event.get("superseded_by")) for event in events] == [
+        ("finding_begun", "server_unresponsive", None),
+        ("finding_begun", "large_packets_lost", None),
+        ("finding_ended", "server_unresponsive", "large_packets_lost"),
+    ]
+    assert "resolved:" not in run("events", file).out

@@ -32,6 +32,8 @@ class EventRecords:
     def record(self, event: ClusterEvent) -> Record:
         """Return the record of an event. `cluster` is zero-based."""
         keys = {key: value for key, value in self._fact(event.fact).items() if key not in _PLACED}
+        if event.kind == "finding_ended":
+            keys["superseded_by"] = event.superseded_by
         return {
             "event": event.kind,
             **self._facts.place(event.place),

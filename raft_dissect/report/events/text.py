@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import ServerFact
 from raft_dissect.diagnosis import Finding
-from raft_dissect.events import KINDS
 from raft_dissect.events.folding import Folding, Repetitions
+from raft_dissect.events.kinds import KINDS, SUPERSEDED
 from raft_dissect.report.events.sentences import Sentences
 from raft_dissect.report.names import ServerNames, addresses_of
 from raft_dissect.report.text.page import Page
@@ -31,7 +31,11 @@ def severity(event: ClusterEvent) -> str:
     """Return the severity that determines an event's colour. For a finding, this is the finding's severity."""
     if event.kind == "finding_begun" and isinstance(event.fact, Finding):
         return event.fact.severity
-    return KINDS[event.kind].severity
+    return _kind(event).severity
+
+
+def _kind(event: ClusterEvent) -> Kind:
+    return KINDS[event.kind] if event.superseded_by is None else SUPERSEDED
 
 
 class EventText:
@@ -86,7 +90,7 @@ class EventText:
         frame = f" (frame {self._page.frame(event.place)})" if event.place.frame else ""
         if isinstance(event.fact, ServerFact):
             self._names.learn([(event.fact.name, addresses_of(event.fact))])
-        sentence = cluster + self._sentences.sentence(KINDS[event.kind], event.fact) + frame
+        sentence = cluster + self._sentences.sentence(_kind(event), event.fact) + frame
         if isinstance(event.fact, Finding):
             sentence = self._page.shortened(sentence, event.fact.servers)
         return sentence
