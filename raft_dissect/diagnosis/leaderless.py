@@ -184,8 +184,8 @@ def _stalled(facts: ClusterFacts, shortage: Shortage, ended: Place) -> bool:
     led = seconds_between(shortage.first, min(ended, leader.last))
     if is_missing or not _SHORT_SECONDS <= led <= facts.timing.campaign_ns / 1e9:
         return False
-    gaps = (*facts.leaderless, *(facts.leader_unknown if leader.last < ended else ()))
-    return not any(gap.first <= ended and gap.last >= shortage.first for gap in gaps)
+    gaps = [gap[:2] for gap in facts.leaderless] + [gap[:2] for gap in facts.leader_unknown if leader.last < ended]
+    return not any(first <= ended and last >= shortage.first for first, last in gaps)
 
 
 def around(facts: ClusterFacts, interval: Leaderless) -> tuple[Leadership | None, Leadership | None]:
