@@ -242,6 +242,8 @@ def test_json_is_one_object() -> None:
         "voters_str": ["1", "2", "3"],
         "up_str": ["3"],
         "behind_str": [],
+        "catching_up": [],
+        "catching_up_str": [],
         "needed": 2,
         "may_fail": 0,
         "writes_succeed": False,
