@@ -46,7 +46,7 @@ REASONS: dict[Reason, str] = {
     "unknown_release": "the release is unknown; capture vote requests and responses",
     "unknown_timers": "the timeouts are unknown; capture a few seconds of idle traffic",
     "not_hashed": "the entry data was not hashed; run `raft-dissect audit`, which hashes it",
-    "same_id": "two hosts use the same server id; stop one of them",
+    "same_id": "two hosts use the same server id; stop the copy, and keep its data",
     "ambiguous": "a vote response cannot be matched to its request; releases before v0.11.3 have no pre-vote flag",
 }
 """The meaning of each reason, and how to get a capture that avoids it."""

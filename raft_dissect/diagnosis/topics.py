@@ -1,6 +1,10 @@
 """Troubleshooting steps by topic, for `raft-dissect explain` and the manual. Kinds of findings name their topics.
 
 Commands, paths and options are in backticks. Check each one against the product's documentation or source.
+
+A step that restarts, removes or reconfigures anything states its precondition, its backup and its directory. It gives
+a command only if the whole procedure has been run on a real cluster, as in `tests/system/test_procedures.py`.
+Otherwise it gives the rule and the product's guide.
 """
 
 from __future__ import annotations
@@ -23,6 +27,19 @@ class Topic(NamedTuple):
     background: str
     steps: tuple[Step, ...]
 
+
+_LXD_GUIDE = "https://canonical.com/lxd/docs/latest/howto"
+_INCUS_GUIDE = "https://linuxcontainers.org/incus/docs/main/howto"
+_EARLIER_LXD = "LXD before 5.21.3, and 6.1"
+_IF_TOLERATED = "only while the cluster can tolerate its failure (`raft-dissect explain maintenance`)"
+_DATA_DIRECTORIES = {
+    "LXD (snap)": "`/var/snap/lxd/common/lxd/database`",
+    "Incus": "`/var/lib/incus/database`",
+    "MicroK8s": "`/var/snap/microk8s/current/var/kubernetes/backend`",
+    "MicroCeph": "`/var/snap/microceph/common/state/database`",
+    "Juju": "`/var/lib/juju/dqlite`",
+    "go-dqlite": "the directory that the application passes to `app.New()`",
+}
 
 TOPICS: dict[str, Topic] = {
     "logs": Topic(
@@ -52,21 +69,50 @@ TOPICS: dict[str, Topic] = {
         (
             Step("Start the voters that are down, or repair the network to them. The cluster then elects a leader."),
             Step(
-                "Recover from a surviving server only if a majority of the voters is permanently lost. Writes that "
-                "were stored only on the lost voters cannot be recovered. Stop all servers and back up their data "
-                "first, and never let a lost server return with its old data.",
+                "Continue only if a majority of the voters is permanently lost, and then complete every step. Writes "
+                "that only the lost voters stored are gone. Never let a lost member return with its old data."
+            ),
+            Step(
+                "Stop every surviving member, including stand-bys and spares. On each, back up the data directory "
+                "`DIR` with `sudo tar -C DIR -czf NAME.tar.gz .`.",
+                _DATA_DIRECTORIES,
+            ),
+            Step(
+                "Copy the archives to one host, and run `raft-dissect disk *.tar.gz`. It names the newest log: the "
+                "highest last term, then the highest last index. A stand-by can be newer than a voter. Do not "
+                "continue if it names none."
+            ),
+            Step(
+                "Replace the configuration on the member with the newest log, exactly once.",
                 {
-                    "LXD": "`sudo lxd cluster recover-from-quorum-loss` with one survivor, `sudo lxd cluster edit` "
-                    "with several (https://canonical.com/lxd/docs/latest/howto/cluster_recover/)",
-                    "Incus": "`sudo incus admin cluster recover-from-quorum-loss` "
-                    "(https://linuxcontainers.org/incus/docs/main/howto/cluster_recover/)",
-                    "MicroK8s": "remove the lost nodes from `cluster.yaml`, and apply it with "
-                    "`.reconfigure DIR DIR/cluster.yaml` in its `dqlite` shell, where `DIR` is the data directory "
-                    "(https://microk8s.io/docs/restore-quorum)",
-                    "Canonical Kubernetes": 'follow "How to recover a cluster after quorum loss", because the steps '
-                    "depend on the release and the datastore (https://documentation.ubuntu.com/canonical-kubernetes/)",
-                    "dqlite": "`dqlite_node_recover_ext()`, or `ReconfigureMembershipExt()` in Go",
+                    "go-dqlite": "in `DIR/cluster.yaml`, keep only the survivors, each with `Role: 0`. Then run "
+                    "`dqlite -s ADDRESS db '.reconfigure DIR DIR/cluster.yaml'`, with its own address",
+                    _EARLIER_LXD: "if only one voter or stand-by survives, run "
+                    "`sudo lxd cluster recover-from-quorum-loss`, and skip the next step. Otherwise run "
+                    "`sudo lxd cluster edit`: make the surviving stand-bys voters, and the lost members spares",
+                    "later LXD": "follow the guide, and copy the recovery archive to every other member "
+                    f"({_LXD_GUIDE}/cluster_recover/)",
+                    "Incus": "follow the guide. An edit must be repeated on every member, and is safe only if their "
+                    f"logs are equal ({_INCUS_GUIDE}/cluster_recover/)",
+                    "MicroK8s": "follow the guide (https://microk8s.io/docs/restore-quorum)",
+                    "Canonical Kubernetes": 'follow "How to recover a cluster after quorum loss" '
+                    "(https://documentation.ubuntu.com/canonical-kubernetes/)",
+                    "dqlite": "follow the six steps at `dqlite_node_recover_ext()` in `dqlite.h`",
                 },
+            ),
+            Step(
+                "Before you start any member, give every other survivor a copy of that member's log. Otherwise the "
+                "cluster can accept writes while its logs differ.",
+                {
+                    "go-dqlite": "run `mv DIR DIR.old`, copy the reconfigured directory to `DIR`, and restore the "
+                    "member's own identity with `cp DIR.old/info.yaml DIR/`",
+                    _EARLIER_LXD: "make the same edit, move `DIR/global` out of `DIR`, and copy the reconfigured "
+                    "member's `DIR/global` in its place",
+                },
+            ),
+            Step(
+                "Start the survivors, and run `sudo raft-dissect health` on the leader. Remove any lost member that "
+                "is still listed (`raft-dissect explain membership`)."
             ),
         ),
     ),
@@ -79,11 +125,12 @@ TOPICS: dict[str, Topic] = {
             Step("Measure round-trip time and packet loss between the servers with `ping`."),
             Step(
                 "If the delay cannot be removed, raise the timeout on every server. dqlite sets it to 15 times the "
-                "configured network latency, so the default corresponds to 200 ms.",
+                "configured network latency, so the default corresponds to 200 ms. Restart each server "
+                f"{_IF_TOLERATED}.",
                 {
                     "LXD, Incus, MicroCeph": "no setting",
                     "MicroK8s": "`network-latency: 400ms` in `tuning.yaml` in "
-                    "`/var/snap/microk8s/current/var/kubernetes/backend`, then restart the node",
+                    "`/var/snap/microk8s/current/var/kubernetes/backend`",
                     "dqlite": "`dqlite_node_set_network_latency_ms()`, or `WithNetworkLatency()` in Go",
                     "C-Raft": "`raft_set_election_timeout()`. Also call `raft_set_pre_vote()`, so that a rejoining "
                     "server cannot disrupt the leader; dqlite has enabled pre-vote since v1.4.2",
@@ -98,8 +145,9 @@ TOPICS: dict[str, Topic] = {
             Step("Check the route and the link on both hosts: `ip route get PEER`, and `ip -s link` for drops."),
             Step("Check the firewalls on both hosts (`sudo nft list ruleset`, `sudo iptables -S`) and between them."),
             Step(
-                "If only large packets are lost, run `ping -M do -s 1472 PEER` (1452 for IPv6). If that fails while "
-                "a plain ping works, lower the interface's MTU to that of the tunnel, VPN or bridge on the path."
+                "If only large packets are lost, run `ping -M do -s SIZE PEER`, where `SIZE` is the MTU that "
+                "`ip link` shows minus 28 (48 for IPv6). If that fails while a plain ping works, lower the "
+                "interface's MTU to that of the tunnel, VPN or bridge on the path."
             ),
             Step("Capture on both hosts at once, and pass both files to `report` to see where packets disappear."),
         ),
@@ -144,7 +192,10 @@ TOPICS: dict[str, Topic] = {
         "network round trip and one disk sync.",
         (
             Step("Run `iostat -x 1` on the servers in the finding. A high `w_await` means a slow or busy disk."),
-            Step("Move other I/O off that disk, or move the data directory to a faster disk."),
+            Step(
+                "Move other I/O off that disk. To use a faster disk, stop the server, copy its whole data directory, "
+                f"and keep the original. Stop a server {_IF_TOLERATED}."
+            ),
             Step("If the round-trip time dominates, faster disks do not help. Place the voters closer together."),
             Step(
                 "To find the statements that write the most data, capture client traffic on the leader and run "
@@ -160,19 +211,21 @@ TOPICS: dict[str, Topic] = {
             Step("If the lag is shrinking, wait. Do not stop another voter meanwhile."),
             Step("If it is growing, check the follower's disk and the bandwidth to it, or reduce the write load."),
             Step(
-                "If each snapshot is out of date when it is installed, keep more trailing log entries.",
+                "If each snapshot is out of date when it is installed, keep more trailing log entries. This needs a "
+                "restart of the leader, which loses quorum if it and the lagging follower are two of three voters. "
+                "Reduce the write load until the follower has caught up, and restart afterwards.",
                 {
                     "LXD, Incus, MicroCeph": "no setting",
                     "MicroK8s": "`trailing` under `snapshot` in `tuning.yaml` in "
-                    "`/var/snap/microk8s/current/var/kubernetes/backend`. Set `threshold` there too, because older "
-                    "releases otherwise use 0",
+                    "`/var/snap/microk8s/current/var/kubernetes/backend`. Set `threshold` there too, to a lower "
+                    "value",
                     "dqlite": "`dqlite_node_set_snapshot_params()`, or `WithSnapshotParams()` in Go",
                     "C-Raft": "`raft_set_snapshot_trailing()`",
                 },
             ),
             Step(
                 "If the leader resends a snapshot before it is installed, shrink the database or speed up the "
-                "follower. dqlite waits 30 s and has no setting for it; C-Raft has "
+                "follower. dqlite waits 30 s and has no setting for it; C-Raft since v0.10.1 has "
                 "`raft_set_install_snapshot_timeout()`."
             ),
         ),
@@ -184,16 +237,10 @@ TOPICS: dict[str, Topic] = {
             Step(
                 "Run `df -h DIR`, `df -i DIR` and `findmnt -T DIR` on its data directory. The mount option `ro` "
                 "usually follows a disk error, which `sudo dmesg -T` shows.",
-                {
-                    "LXD (snap)": "`/var/snap/lxd/common/lxd/database/global`",
-                    "Incus": "`/var/lib/incus/database/global`",
-                    "MicroK8s": "`/var/snap/microk8s/current/var/kubernetes/backend`",
-                    "MicroCeph": "`/var/snap/microceph/common/state/database`",
-                    "Juju": "`/var/lib/juju/dqlite`",
-                },
+                _DATA_DIRECTORIES,
             ),
             Step("Free space elsewhere on that file system. Never delete segments or snapshots in the data directory."),
-            Step("Restart the server if it does not start to catch up."),
+            Step("If it does not start to catch up, restart it, provided that the other voters have a quorum."),
         ),
     ),
     "locks": Topic(
@@ -207,29 +254,42 @@ TOPICS: dict[str, Topic] = {
                 "the statements."
             ),
             Step("On the holder's host, find the process that owns the client port with `sudo ss -tnp`."),
-            Step("Restart that process. Closing its connection rolls back the transaction and releases the lock."),
+            Step(
+                "End the transaction in that process. If you cannot, close the connection on the leader with "
+                "`sudo ss -K dst CLIENT:PORT`, which rolls the transaction back. Never omit the filter."
+            ),
+            Step(f"The process may be a member, as in LXD and MicroK8s. Restart it {_IF_TOLERATED}."),
         ),
     ),
     "statements": Topic(
         "A statement is slow or fails",
-        "The leader runs SQL and sends heartbeats on the same thread, so a long statement can cost it the leadership.",
+        "cowsql, and dqlite before v1.18.3, run SQL and send heartbeats on one thread, so a long statement can cost a "
+        "server its leadership. Later releases of dqlite run SQL on worker threads.",
         (
             Step("Capture client traffic on the leader: `sudo raft-dissect live --clients --write sql.pcapng`."),
             Step("Run `raft-dissect sql --top sql.pcapng` to see which statements are slow or fail."),
             Step("In your own application, add an index or split the work into smaller transactions."),
             Step(
-                "If the statement comes from a product such as LXD, remove objects that you no longer need, and "
-                "report the statement to the product's maintainers."
+                "If the statement comes from a product such as LXD, report it to the product's maintainers. Do not "
+                "delete rows from the product's database."
             ),
         ),
     ),
     "clients": Topic(
         "Clients wait for a former leader",
-        "A host that loses power does not close its connections. With Linux's defaults, its clients retransmit for "
-        "about 15 minutes before they give up and find the new leader.",
+        "A host that loses power does not close its connections. LXD since 5.0 and Incus give up on them after 30 s. "
+        "Clients with Linux's defaults retransmit for about 15 minutes before they look for the new leader.",
         (
-            Step("On each client's host, list the stuck connections with `sudo ss -tnp dst OLD_LEADER`."),
-            Step("Restart the processes that own them, one host at a time. They then connect to the new leader."),
+            Step("On each client's host, list the stuck connections with `sudo ss -tnp dst OLD_LEADER:PORT`."),
+            Step(
+                "Close them with `sudo ss -K dst OLD_LEADER:PORT`. The waiting statements fail, and the clients "
+                "reconnect. Never omit the filter: `-K` closes every socket that matches."
+            ),
+            Step(
+                "If the kernel does not support `-K`, restart only clients that are not voters. In LXD, Incus and "
+                "MicroK8s the client is a member, and with the former leader missing, its restart can lose quorum. "
+                "Bring that server back first."
+            ),
         ),
     ),
     "certificates": Topic(
@@ -249,14 +309,16 @@ TOPICS: dict[str, Topic] = {
             ),
             Step("Compare `date -u` on every member with the validity dates."),
             Step(
-                "If one member differs, stop it, back up its `cluster.crt` and `cluster.key`, and copy both from a "
-                "working member. Alternatively, remove the member and join it again."
+                "If one member differs, check that the other voters have a quorum without it, or that there is no "
+                "leader anyway. Then stop it, back up that certificate and the `cluster.key` beside it, copy both "
+                "from a working member, and start it."
             ),
             Step(
-                "If the shared certificate is about to expire, replace it on all members.",
+                "If the shared certificate is about to expire, back it up with its key, and replace it while all "
+                "members are online.",
                 {
-                    "LXD": "`lxc cluster update-certificate CERT KEY`, while the cluster still works",
-                    "Incus": "`incus cluster update-certificate CERT KEY`, while the cluster still works",
+                    "LXD": "`lxc cluster update-certificate CERT KEY`",
+                    "Incus": f"follow the guide ({_INCUS_GUIDE}/cluster_manage/)",
                     "MicroK8s": "`microk8s refresh-certs` does not renew this certificate",
                 },
             ),
@@ -277,7 +339,10 @@ TOPICS: dict[str, Topic] = {
         (
             Step("Compare `sudo ls /proc/PID/fd | wc -l` with `grep 'open files' /proc/PID/limits`."),
             Step("Run `ss -tln`. A `Recv-Q` above 0 on the server's port counts connections that it has not accepted."),
-            Step("Find the host with the most connections in `sudo ss -tnp`, and restart the client that leaks them."),
+            Step(
+                "Find the client with the most connections in `sudo ss -tnp`. A restart releases them, but if the "
+                f"client is a member, restart it {_IF_TOLERATED}."
+            ),
             Step(
                 "If the load is legitimate, raise the limit: `sudo prlimit --pid PID --nofile=N:N` until the next "
                 "restart, or `LimitNOFILE=` in the systemd unit."
@@ -286,46 +351,58 @@ TOPICS: dict[str, Topic] = {
     ),
     "upgrades": Topic(
         "An upgrade is incomplete",
-        "After a schema or API change, upgraded members of LXD, Incus and MicroCeph serve no requests until all "
-        "members run the same version.",
+        "After a schema change, upgraded members of LXD, Incus and MicroCeph serve no requests until all members run "
+        "the same version. LXD, and Incus before 6.0.2 and 6.4, also wait after an API change.",
         (
             Step(
                 "Compare the versions on all members, including those that are offline.",
                 {"snaps": "`snap list NAME`", "Incus": "`incus --version`"},
             ),
             Step(
-                "Upgrade the remaining members. The waiting members then continue by themselves.",
+                "Make a backup, because a schema upgrade cannot be undone. Then upgrade the remaining members one at "
+                "a time, while the other voters are running. The waiting members continue by themselves.",
                 {
-                    "LXD (snap)": '`sudo snap refresh lxd --cohort="+"`',
-                    "Incus": "upgrade the package, and restart the daemon",
+                    "LXD": f"follow the guide ({_LXD_GUIDE}/cluster_manage/)",
+                    "Incus": f"follow the guide ({_INCUS_GUIDE}/cluster_manage/)",
                 },
             ),
-            Step("Before the next upgrade, bring back or remove every offline member."),
+            Step("Before the next upgrade, bring back every offline member, or remove it if it is permanently lost."),
         ),
     ),
     "membership": Topic(
         "A member has the wrong address or data",
         "Each server id belongs to one address and one data directory. A cloned machine, a restored backup or a "
-        "changed address violates this requirement.",
+        "changed address violates this requirement. Never empty or restore the data of a server that is still a "
+        "member: it forgets entries and votes, and the first member starts a new, empty cluster.",
         (
-            Step("If two hosts run as the same server, stop the copy."),
-            Step("A member that was removed while it was down is unaware of its removal. Stop it, and clear its data."),
+            Step("Stop a copy of a server, or a member that was removed while it was down. Keep its data."),
             Step(
-                "If an address changed, restore it. If you cannot, stop all members and edit the configuration.",
-                {"LXD": "`sudo lxd cluster edit`", "Incus": "`sudo incus admin cluster edit`"},
+                "If an address changed, restore it. The recovery guides of LXD and Incus can record new addresses, "
+                "but only with the precautions of `raft-dissect explain quorum`."
             ),
             Step(
-                "If a member's data is outdated or from another cluster, remove the member while the others have a "
-                "quorum, and join it again as a new one. Save its workloads first: after a forced removal, LXD and "
-                "Incus must be reinstalled on it.",
+                "In any other case, remove the member and join it again, but only while the other voters have a quorum "
+                "without it. If they do not, see `raft-dissect explain quorum`. Save its workloads first."
+            ),
+            Step("Stop the member, and back up its data directory `DIR`.", _DATA_DIRECTORIES),
+            Step(
+                "Remove it, from a working member.",
                 {
-                    "LXD": "`lxc cluster remove --force NAME`",
-                    "Incus": "`incus cluster remove --force NAME`",
-                    "MicroK8s": "`microk8s remove-node IP --force`. If Kubernetes does not list the node, this removes "
-                    "it from dqlite but exits with code 1",
-                    "MicroCeph": 'force the removal as described under "cluster" in "MicroCeph CLI Commands" '
+                    "go-dqlite": "`dqlite -s LEADER db '.remove ADDRESS'`; with TLS, add `-c CERT -k KEY`",
+                    "LXD": "`lxc cluster remove --force NAME`. The cluster then forgets the member's instances",
+                    "Incus": f"follow the guide ({_INCUS_GUIDE}/cluster_manage/)",
+                    "MicroK8s": "follow the guide (https://microk8s.io/docs/clustering)",
+                    "MicroCeph": 'follow "cluster" in "MicroCeph CLI Commands" '
                     "(https://canonical.com/ceph/docs/latest/snap/reference/commands/cluster/)",
-                    "go-dqlite": "`.remove ADDRESS` in the `dqlite` shell",
+                },
+            ),
+            Step(
+                "Join it as a new member.",
+                {
+                    "go-dqlite": "run `mv DIR DIR.old`, and start it with an empty `DIR` and the addresses of the "
+                    "other members. Without them, it starts a new, empty cluster",
+                    "LXD, Incus": "join a new installation. Uninstalling the old one can delete its instances, so "
+                    "export or copy them first",
                 },
             ),
         ),
@@ -334,7 +411,10 @@ TOPICS: dict[str, Topic] = {
         "Restarting servers safely",
         "A follower exchanges messages only with the leader, so only the leader's traffic shows every voter.",
         (
-            Step("Run `sudo raft-dissect health` on the leader. Continue only if the cluster can tolerate a failure."),
+            Step(
+                "Run `sudo raft-dissect health` on the leader. Continue only if the cluster can tolerate a failure. "
+                "Otherwise bring back the missing or lagging voter first."
+            ),
             Step("Restart one server. Restart the leader last, and stop it cleanly so that it can hand over."),
             Step("Run `sudo raft-dissect health --wait 120` on the leader. Exit code 0 means that you can continue."),
         ),
@@ -351,6 +431,7 @@ TOPICS: dict[str, Topic] = {
                 {
                     "LXD, Incus": "port 8443",
                     "MicroK8s": "port 19001",
+                    "Canonical Kubernetes": "port 6400, and 9000 unless it uses etcd",
                     "MicroCeph": "port 7443",
                     "Juju": "port 17666",
                     "go-dqlite": "port 9000",

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raft_dissect import analyze
+from raft_dissect.diagnosis.topics import TOPICS
 from tests.support.build.clients import CLIENTS
 from tests.support.drive.command import run
 from tests.support.paths import SITUATIONS, TEST_DATA
@@ -48,3 +49,23 @@ def test_health_says_once_that_every_tls_handshake_fails() -> None:
     line = run("health", str(TEST_DATA / "drills" / "1004-go-tls-3-certs-expired-all" / "at1.wire.pcap.gz")).out
     assert line.count("TLS handshake") == 1
     assert "certificate" in line
+
+
+@pytest.mark.parametrize("name", sorted(TOPICS.keys() - {"quorum", "membership", "maintenance"}))
+def test_a_topic_that_restarts_or_removes_a_server_states_when_that_is_safe(name: str) -> None:
+    for step in TOPICS[name].steps:
+        assert PRECONDITION.search(step.text) or not re.search(
+            r"\b(restart|stop) (it|a|the|each|that)\b", step.text, re.I
+        )
+
+
+@pytest.mark.parametrize("name", ["quorum", "membership"])
+def test_a_procedure_backs_up_a_named_directory_before_it_changes_anything(name: str) -> None:
+    text = " ".join(run("explain", name).out.split())
+    assert text.index("back up") < text.index("/var/lib/incus/database") < text.index("`dqlite -s")
+
+
+def test_no_command_closes_every_socket() -> None:
+    commands = re.findall(r"`[^`]*ss -K[^`]*`", run("explain", *TOPICS).out)
+    assert commands
+    assert all(" dst " in command for command in commands)

@@ -42,6 +42,11 @@ def built_go(source: str) -> Path:
     return _program(source, ["env", *GO_ENVIRONMENT, "go", "build", "-o"], [], _output("go", "version"))
 
 
+def built_dqlite_shell() -> Path:
+    """Build go-dqlite's `dqlite` command from Debian's source package, and return the program. Raises BuildError."""
+    return built_go("/usr/share/gocode/src/github.com/canonical/go-dqlite/cmd/dqlite/dqlite.go")
+
+
 def _program(source: str, compiler: Sequence[str], libraries: Sequence[str], *versions: object) -> Path:
     """Compile a file, unless it is cached for the same versions of all its dependencies."""
     key = hashlib.sha256(repr(((HERE / source).read_bytes(), compiler, libraries, versions)).encode()).hexdigest()[:16]

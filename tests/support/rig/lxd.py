@@ -114,10 +114,14 @@ class LxdCluster:
         first, *others = self.hosts
         self._initialise(first, _FIRST.format(address=self.address(first), host=first))
         for host in others:
-            token = self.client(first, "cluster", "add", f"node{host}", "--quiet").split()[-1]
-            self._initialise(host, _OTHER.format(address=self.address(host), token=token))
+            self.join(host, first)
         voters = 3 if len(self.hosts) >= 3 else 1
         wait_for("the voters", lambda: sum(member.is_voter for member in self.members(first).values()) == voters)
+
+    def join(self, host: int, member: int) -> None:
+        """Join a new daemon to the cluster, with a token from a member."""
+        token = self.client(member, "cluster", "add", f"node{host}", "--quiet").split()[-1]
+        self._initialise(host, _OTHER.format(address=self.address(host), token=token))
 
     def _kill_all(self) -> None:
         for host in list(self._daemons):
