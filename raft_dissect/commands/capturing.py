@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.commands.exits import USAGE, complain, usage
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from raft_dissect.capture.capturing import Capturing
     from raft_dissect.capture.detection import Sources
@@ -102,8 +102,11 @@ def open_source(
 
     size = ring_size or RING_SIZE
     if detected is not None:
-        capture, mode = _open_detected(detected, size, clients)
-        if not getattr(options, "quiet", False):
+        is_quiet = getattr(options, "quiet", False)
+        # A line on standard error would garble the full screen.
+        is_silent = is_quiet or getattr(options, "screen", False)
+        capture, mode = _open_detected(detected, size, clients, (lambda _: None) if is_silent else log)
+        if not is_quiet:
             complain(f"found {detected.describe()}; {mode}")
         return capture
     if options.process:
@@ -125,7 +128,9 @@ def open_source(
     return packets
 
 
-def _open_detected(sources: Sources, ring_size: int, clients: bool) -> tuple[Capturing, str]:
+def _open_detected(
+    sources: Sources, ring_size: int, clients: bool, notify: Callable[[str], object]
+) -> tuple[Capturing, str]:
     """Capture the server's process and packets, or only its packets if the process cannot be read.
 
     Also returns a description of what is captured. Promiscuous mode is not used: the server's own packets do not need
@@ -139,12 +144,18 @@ def _open_detected(sources: Sources, ring_size: int, clients: bool) -> tuple[Cap
     with network_of(sources.namespace):
         try:
             both = open_both(
-                sources.interfaces, [sources.process], sources.ports, ring_size, clients, promiscuous=False
+                sources.interfaces, sources.followed(notify), sources.ports, ring_size, clients, promiscuous=False
             )
         except ProcessesUnavailableError as error:
             packets = open_interfaces(sources.interfaces, sources.ports, ring_size=ring_size, promiscuous=False)
             return packets, f"reading only its packets ({error.reason})"
     return both, "reading its process and its packets"
+
+
+def log(line: str) -> None:
+    """Print a line on standard error. A closed terminal or a full log must not end the capture."""
+    with suppress(OSError):
+        complain(line)
 
 
 def yield_to_servers() -> None:

@@ -5,14 +5,14 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
 from raft_dissect.capture.errors import UnavailableError
 from raft_dissect.capture.interfaces.privileges import drop_privileges, wanted_identity
 from raft_dissect.capture.running_time import RunningTime
-from raft_dissect.commands.capturing import detect, import_all, open_source, warn_of_silence, yield_to_servers
-from raft_dissect.commands.exits import FINE, complain, usage
+from raft_dissect.commands.capturing import detect, import_all, log, open_source, warn_of_silence, yield_to_servers
+from raft_dissect.commands.exits import FINE, usage
 from raft_dissect.commands.live import ended_after, open_metrics
 from raft_dissect.commands.members import load_members
 from raft_dissect.dissection import Dissection
@@ -66,13 +66,13 @@ def record(options: argparse.Namespace) -> int:
         _become_user(options, directory)
         stack.enter_context(directory.locked())
         if database := databases.get(directory.path.stat().st_dev):
-            _log(f"warning: {directory.path} shares a file system with the database in {database}; prefer another disk")
-        recorder = Recorder(capture, directory, _settings(options, members), running, _log)
+            log(f"warning: {directory.path} shares a file system with the database in {database}; prefer another disk")
+        recorder = Recorder(capture, directory, _settings(options, members), running, log)
         for view in metrics:
             view.recorder = lambda: recorder.state
             view.start()  # only after root is dropped, because capabilities are per thread
         with ended_after(options.seconds, capture), _ended_by_signals(capture):
-            _log(f"recording {', '.join(capture.files)} into {directory.path}")
+            log(f"recording {', '.join(capture.files)} into {directory.path}")
             _run_loop(options, capture, recorder, metrics, running, members)
     return FINE
 
@@ -136,11 +136,6 @@ def _run_loop(
         sources=capture.statistics if metrics else tuple,
         now_ns=running.present_ns,
     ).run()
-
-
-def _log(line: str) -> None:
-    with suppress(OSError):  # a closed terminal or a full log must not end the recording
-        complain(line)
 
 
 @contextmanager

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.capturing import LiveItem
     from raft_dissect.capture.interfaces.live import LiveCapture
+    from raft_dissect.capture.processes.succession import FollowedServer
 
 _AHEAD_NS = HOLD_NS * 3 // 4
 """How far the system calls are read ahead of the packets. Any further backlog stays in the kernel's ring."""
@@ -28,7 +29,7 @@ _BATCH_NS = 400_000_000
 
 def open_both(
     interfaces: Sequence[str],
-    processes: Sequence[str],
+    processes: Sequence[str] | FollowedServer,
     ports: Collection[int] | None = None,
     ring_size: int = RING_SIZE,
     clients: bool = False,
@@ -53,7 +54,9 @@ class JoinedCapture(Capturing):
     capture ends.
     """
 
-    def __init__(self, interfaces: LiveCapture, processes: Sequence[str], ring_size: int, clients: bool) -> None:
+    def __init__(
+        self, interfaces: LiveCapture, processes: Sequence[str] | FollowedServer, ring_size: int, clients: bool
+    ) -> None:
         names, file = interfaces.names, len(interfaces.files)
         self._interfaces = interfaces
         # libpcap reads only files with one link type, so process packets use the link type of the interfaces.

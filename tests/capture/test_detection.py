@@ -72,7 +72,7 @@ def test_a_program_of_any_name_is_found_by_its_raft_directory(start: Start, tmp_
     start("nginx", listen=[("0.0.0.0", 80)])
     pid = start("shop", files=[raft_directory(tmp_path)], listen=[OWN, ("0.0.0.0", 8080)])
     found = detect_sources()
-    assert (found.process, found.namespace, found.interfaces, found.ports) == ("shop", None, ["v0"], [9000])
+    assert (found.server.pid, found.namespace, found.interfaces, found.ports) == (pid, None, ["v0"], [9000])
     assert found.describe() == f"shop (PID {pid}), port 9000, interface v0, 3 members in {tmp_path}/cluster.yaml"
 
 
@@ -86,7 +86,7 @@ def test_lxd_is_distinguished_from_its_helpers_and_its_members_have_names(
     start("lxd", listen=[("0.0.0.0", 80)], arguments=["forkproxy"])
     pid = start("lxd", files=[lxd_directory(tmp_path, rows)], listen=[("0.0.0.0", 8443), ("0.0.0.0", 8444)])
     found = detect_sources()
-    assert (found.server.pid, found.process, found.interfaces, found.ports) == (pid, "lxd", ["v0"], [8443])
+    assert (found.server.pid, found.interfaces, found.ports) == (pid, ["v0"], [8443])
     assert found.members is not None
     roles = ("voter", "standby", "spare")
     assert found.members.members == tuple(Member(at, roles[role], id_, name) for id_, at, role, name in rows)
@@ -97,7 +97,7 @@ def test_lxd_without_a_cluster_is_not_selected(start: Start, tmp_path: Path) -> 
     with pytest.raises(SelectionError, match=rf"no running Raft server .*lxd \(PID {pid}\) is not clustered"):
         detect_sources()
     start("shop", files=[raft_directory(tmp_path / "shop")], listen=[OWN])
-    assert detect_sources().process == "shop"
+    assert detect_sources().server.name == "shop"
 
 
 @pytest.mark.parametrize(
@@ -171,7 +171,7 @@ def test_a_port_or_a_pid_selects_one_of_several_servers(start: Start, tmp_path: 
     options = [" ".join(choice.split()[:2]) for choice in raised.value.choices]
     assert options == [f"--pid {first}", f"--pid {second}", "--port 7443"]
     assert detect_sources(ports=[7443]).server.pid == third
-    assert detect_sources(second).process == str(second), "its name would select the other one, too"
+    assert detect_sources(second).server.pid == second
     with pytest.raises(SelectionError, match="no server listens on that port"):
         detect_sources(ports=[1])
 

@@ -6,7 +6,6 @@ import os
 import subprocess
 import sys
 import time
-from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 import pytest
@@ -22,6 +21,7 @@ from tests.support.drive.written import read, tshark
 from tests.support.rig import networks
 from tests.support.rig.networks import needs_root
 from tests.support.rig.proxying import process_pair
+from tests.support.rig.scripted import server
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -33,21 +33,6 @@ pytestmark = needs_root
 
 OWN, SILENT, BLACKHOLE, PROHIBITED, NO_ROUTE = "10.1.0.1", "10.1.0.2", "10.2.0.1", "10.3.0.1", "10.4.0.1"
 CLOSED_PORT = 1
-SERVER = """
-import socket, sys
-def listen(host):
-    global listener
-    listener = socket.create_server((host, 0))
-    listener.getsockname()  # as Go does
-def dial(host, port, timeout=5, kind=socket.SOCK_STREAM):
-    with socket.socket(type=kind) as attempt:
-        attempt.settimeout(timeout)
-        if not attempt.connect_ex((host, port)):
-            attempt.getsockname()
-for line in sys.stdin:
-    exec(line)
-    print(flush=True)
-"""
 
 
 @pytest.fixture(autouse=True)
@@ -59,33 +44,6 @@ def _namespace() -> Iterator[None]:
         networks.ip(f"route add blackhole {BLACKHOLE}")
         networks.ip(f"route add prohibit {PROHIBITED}")
         yield
-
-
-class Server:
-    """A process that executes statements."""
-
-    def __init__(self, process: subprocess.Popen[str]) -> None:
-        self._process = process
-        self.pid = str(process.pid)
-
-    def do(self, *statements: str) -> None:
-        assert self._process.stdout is not None
-        for statement in statements:
-            print(statement, file=self._process.stdin, flush=True)
-            assert self._process.stdout.readline()
-
-    def kill(self) -> None:
-        self._process.kill()
-        self._process.wait()
-
-
-@contextmanager
-def server(*statements: str, program: str = sys.executable) -> Iterator[Server]:
-    command = [program, "-S", "-c", SERVER]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
-        started = Server(process)
-        started.do("pass", *statements)
-        yield started
 
 
 def process_events(dissection: Dissection) -> list[ProcessEvent]:

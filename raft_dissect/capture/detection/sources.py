@@ -11,12 +11,13 @@ from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.interfaces.namespaces import has_other_network, network_of
 from raft_dissect.capture.interfaces.netlink import RouteSocket
 from raft_dissect.capture.interfaces.sources import ANY
-from raft_dissect.capture.processes.finding import KNOWN, WILDCARDS, processes_of
+from raft_dissect.capture.processes.finding import WILDCARDS, program_of
+from raft_dissect.capture.processes.succession import FollowedServer
 from raft_dissect.util.addresses import is_literal
 from raft_dissect.util.units import counted
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Callable, Collection
 
     from raft_dissect.capture.detection.servers import LocalServer
     from raft_dissect.values import MemberList
@@ -26,8 +27,6 @@ class Sources(NamedTuple):
     """The capture sources for one local server."""
 
     server: LocalServer
-    process: str
-    """The process name, which allows tracing across restarts, or the PID if other processes share that name."""
     namespace: int | None
     """The PID of a process whose network namespace contains the interfaces; None for our own namespace."""
     interfaces: list[str]
@@ -39,6 +38,14 @@ class Sources(NamedTuple):
     def members(self) -> MemberList | None:
         """The member list that the server has stored, if it is usable."""
         return None if self.server.stored is None else self.server.stored.members
+
+    def followed(self, log: Callable[[str], object]) -> FollowedServer:
+        """Identify the server for tracing. `log` receives a line when its process exits or is replaced."""
+        server = self.server
+        listeners = {ends.local for ends in server.sockets if ends.is_listening and ends.local[1] in server.ports}
+        # A process can rename itself, but always starts under the name of the file that was executed.
+        programs = {server.name, program_of(server.pid)} - {""}
+        return FollowedServer(server.pid, server.name, sorted(programs), sorted(listeners), log)
 
     def describe(self) -> str:
         """Describe the server and its sources in a phrase, for use in a message."""
@@ -60,8 +67,7 @@ def detect_sources(pid: int | None = None, ports: Collection[int] | None = None)
     server. Raises SelectionError if there is no server or more than one, UnavailableError if inspecting it is not
     permitted, and CaptureError if `pid` cannot be a server.
     """
-    scan = find_servers()
-    server = select_server(scan, pid, ports)
+    server = select_server(find_servers(), pid, ports)
     try:
         namespace = server.pid if has_other_network(server.pid) else None
     except OSError as error:
@@ -69,21 +75,7 @@ def detect_sources(pid: int | None = None, ports: Collection[int] | None = None)
     raft_ports = _raft_ports(server, ports)
     with network_of(namespace), closing(RouteSocket()) as routes:
         interfaces = _interfaces(server, raft_ports, routes)
-    return Sources(server, _process(server, scan.servers), namespace, interfaces, raft_ports)
-
-
-def _process(server: LocalServer, servers: Sequence[LocalServer]) -> str:
-    """Return the server's process name if that identifies it unambiguously, and otherwise its PID.
-
-    For a known program, only other servers make the name ambiguous, since the remaining processes with that name are
-    its helpers. For a name such as `python3`, any other process does.
-    """
-    if server.name in KNOWN:
-        same_name = {other.pid for other in servers if other.name == server.name}
-    else:
-        same_name = set(processes_of(server.name))
-    is_unambiguous = same_name <= {server.pid} and server.name != "auto" and not server.name.isdecimal()
-    return server.name if server.name and is_unambiguous else str(server.pid)
+    return Sources(server, namespace, interfaces, raft_ports)
 
 
 def _raft_ports(server: LocalServer, given: Collection[int] | None) -> list[int] | None:

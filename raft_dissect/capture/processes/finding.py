@@ -17,6 +17,8 @@ KNOWN = ("lxd", "incusd", "k8s-dqlite", "k8sd", "jujud", "jujuagentd", "microcep
 NAME_SIZE = 15
 """The kernel truncates process names to this many bytes."""
 WILDCARDS = frozenset(("0.0.0.0", "::"))
+TCP_TABLES = {"tcp": socket.AF_INET, "tcp6": socket.AF_INET6}
+"""The files under /proc/PID/net that list TCP sockets, with their address families."""
 _ADDRESS_SIZE = 28
 _SOCKET = "socket:["
 _MAPPED = "::ffff:"
@@ -59,6 +61,23 @@ def name_of(process: int) -> str:
     with suppress(OSError):
         return os.fsdecode(Path(f"/proc/{process}/comm").read_bytes()[:-1])
     return ""
+
+
+def program_of(process: int) -> str:
+    """Return the file name of a process's executable; empty if it has exited, or belongs to another user."""
+    with suppress(OSError):
+        return os.path.basename(os.readlink(f"/proc/{process}/exe")).removesuffix(" (deleted)")
+    return ""
+
+
+def network_id(process: int) -> int | None:
+    """Identify a process's network namespace; None if the process has exited, or /proc hides it.
+
+    Unlike /proc/PID/ns/net, the files under /proc/PID/net need no privileges. Each namespace has its own inodes there.
+    """
+    with suppress(OSError):
+        return os.stat(f"/proc/{process}/net/tcp").st_ino
+    return None
 
 
 def service_of(process: int) -> str:
@@ -117,13 +136,18 @@ def socket_address(data: bytes) -> Address | None:
 
 def _connections(process: int) -> dict[int, Ends]:
     """Return the TCP sockets in a process's network namespace, by inode."""
-    found = {}
-    for name, family in (("tcp", socket.AF_INET), ("tcp6", socket.AF_INET6)):
+    found: dict[int, Ends] = {}
+    for name, family in TCP_TABLES.items():
         with suppress(OSError):  # IPv6 may be disabled
-            for line in Path(f"/proc/{process}/net/{name}").read_text().splitlines()[1:]:
-                _number, local, remote, *more = line.split()
-                found[int(more[6])] = Ends(_address(family, local), _address(family, remote))
+            found.update(parse_tcp_table(Path(f"/proc/{process}/net/{name}").read_text(), family))
     return found
+
+
+def parse_tcp_table(text: str, family: int) -> Iterator[tuple[int, Ends]]:
+    """Yield the inode and the addresses of each socket in one of `TCP_TABLES`."""
+    for line in text.splitlines()[1:]:
+        _number, local, remote, *more = line.split()
+        yield int(more[6]), Ends(_address(family, local), _address(family, remote))
 
 
 def _address(family: int, text: str) -> Address:

@@ -39,7 +39,7 @@ struct map lost SECTION("maps");      /* one struct losses */
 
 enum { WISHES = 65536, ENDS_ONLY = 1 };
 enum { UNIX = 1, INET = 2, INET6 = 10 };
-enum { READ, WRITTEN, OPENED, LOCAL, REMOTE, CLOSED, BROKEN, EXITED, FINISHED, LISTENING, CHECKED };
+enum { READ, WRITTEN, OPENED, LOCAL, REMOTE, CLOSED, BROKEN, EXITED, FINISHED, LISTENING, CHECKED, BOUND };
 enum { STREAM = 1, TYPE_MASK = 15, SOL_SOCKET = 1, SO_ERROR = 4 };
 enum { ECONNRESET = 104, ETIMEDOUT = 110, EINPROGRESS = 115 };
 enum { NO_WAKEUP = 1 };
@@ -83,7 +83,7 @@ enum {
   SYS_DUP = 23, SYS_DUP3 = 24, SYS_FCNTL = 25, SYS_OPENAT = 56, SYS_CLOSE = 57, SYS_READ = 63, SYS_WRITE = 64,
   SYS_READV = 65, SYS_WRITEV = 66, SYS_SOCKET = 198, SYS_SOCKETPAIR = 199, SYS_ACCEPT = 202, SYS_CONNECT = 203,
   SYS_GETSOCKNAME = 204, SYS_SENDTO = 206, SYS_RECVFROM = 207, SYS_SHUTDOWN = 210, SYS_SENDMSG = 211, SYS_RECVMSG =
-  212, SYS_ACCEPT4 = 242, SYS_LISTEN = 201, SYS_GETSOCKOPT = 209, SYS_OPEN = 100000, SYS_DUP2
+  212, SYS_ACCEPT4 = 242, SYS_LISTEN = 201, SYS_GETSOCKOPT = 209, SYS_BIND = 200, SYS_OPEN = 100000, SYS_DUP2
 };
 
 /* struct pt_regs, in which the first argument has been replaced by the result, and is saved after the others. */
@@ -103,7 +103,7 @@ enum {
   SYS_READ = 0, SYS_WRITE = 1, SYS_OPEN = 2, SYS_CLOSE = 3, SYS_READV = 19, SYS_WRITEV = 20, SYS_DUP = 32, SYS_DUP2 =
   33, SYS_SOCKET = 41, SYS_CONNECT = 42, SYS_ACCEPT = 43, SYS_SENDTO = 44, SYS_RECVFROM = 45, SYS_SENDMSG = 46,
   SYS_RECVMSG = 47, SYS_SHUTDOWN = 48, SYS_GETSOCKNAME = 51, SYS_SOCKETPAIR = 53, SYS_FCNTL = 72, SYS_OPENAT = 257,
-  SYS_ACCEPT4 = 288, SYS_DUP3 = 292, SYS_LISTEN = 50, SYS_GETSOCKOPT = 55
+  SYS_ACCEPT4 = 288, SYS_DUP3 = 292, SYS_LISTEN = 50, SYS_GETSOCKOPT = 55, SYS_BIND = 49
 };
 
 /* struct pt_regs, up to the number of the system call */
@@ -147,6 +147,7 @@ INLINE int is_socket_call(u32 call) {
   case SYS_DUP3:
   case SYS_LISTEN:
   case SYS_GETSOCKOPT:
+  case SYS_BIND:
     return 1;
   }
   return 0;
@@ -292,6 +293,10 @@ SECTION("call") int call_returned(u64 *context) {
       return 0;
     return emit(id, CHECKED, socket, error, 0);
   }
+  case SYS_BIND:
+    if (socket->family == UNIX || result < 0)
+      return 0;
+    return emit_data(id, BOUND, socket, 0, 28, arguments.second, 28);
   case SYS_LISTEN:
     return socket->family == UNIX || result < 0 ? 0 : emit(id, LISTENING, socket, 0, 0);
   case SYS_GETSOCKNAME: /* Go calls this for each connection */

@@ -45,6 +45,7 @@ class Kind:
     FINISHED = 8
     LISTENING = 9
     CHECKED = 10
+    BOUND = 11
 
 
 class SocketEvent(NamedTuple):
@@ -123,6 +124,14 @@ class Program:
                 else:  # the descriptor may now be a file, which must not be read
                     bpf.remove(self._sockets, key)
         return found
+
+    def unfollow(self, process: int) -> bool:
+        """Stop tracing a process. Returns False if the kernel refuses, as it can without root before Linux 5.19."""
+        try:
+            bpf.remove(self._processes, struct.pack("=I", process))
+        except OSError:
+            return False
+        return True
 
     def events(self) -> list[SocketEvent]:
         """Take the next batch of events from the ring."""

@@ -14,6 +14,7 @@ from raft_dissect.capture.processes.finding import KNOWN, is_running, name_of, p
 from raft_dissect.capture.processes.lifecycle import Lifecycle
 from raft_dissect.capture.processes.permission import check_system, refused
 from raft_dissect.capture.processes.program import Kind, Program
+from raft_dissect.capture.processes.succession import FollowedServer, Succession
 from raft_dissect.util.units import NEVER_NS, counted
 from raft_dissect.values import CaptureProblem
 
@@ -38,7 +39,7 @@ class ProcessReader:
 
     def __init__(
         self,
-        given: Sequence[str],
+        given: Sequence[str] | FollowedServer,
         names: InterfaceNames,
         file: int,
         packets: Packets,
@@ -47,20 +48,19 @@ class ProcessReader:
         *,
         clients: bool = False,
     ) -> None:
-        """Start tracing processes, given by PID or by name. A name also matches processes that start later.
+        """Start tracing processes, given by PID or by name, or one server across its restarts.
 
-        With `clients`, the traffic of dqlite's clients is read too. Each process gets an interface number in `names`,
-        under the source index `file`. Raises UnavailableError if tracing is not permitted or not supported, and
-        CaptureError for an unknown PID.
+        A name also matches processes that start later. With `clients`, the traffic of dqlite's clients is read too.
+        Each process gets an interface number in `names`, under the source index `file`. Raises UnavailableError if
+        tracing is not permitted or not supported, and CaptureError for an unknown PID.
         """
-        self.name = " ".join(given)
+        server = given if isinstance(given, FollowedServer) else None
+        self.name = given.name if isinstance(given, FollowedServer) else " ".join(given)
         check_system(self.name)
         self._names, self._file = names, file
         self._packets = packets
-        numbers = [int(target) for target in given if target.isdecimal()]
-        wanted = [
-            name for target in given for name in (KNOWN if target == ANY else (target,)) if not target.isdecimal()
-        ]
+        numbers, wanted = _targets(given)
+        self._succession: Succession | None = None
         self._expects_more = bool(wanted)
         """Whether more processes may start later."""
         self._ahead_ns = 0
@@ -91,11 +91,15 @@ class ProcessReader:
                 self._lifecycle.serves,
                 clients=clients,
             )
-            self._followed = {*numbers, *(process for name in wanted for process in processes_of(name))}
+            self._followed = set(numbers)
+            if server is None:
+                self._followed.update(process for name in wanted for process in processes_of(name))
+            else:
+                self._succession = Succession(server, self._program)
             for process in self._followed:
                 self._follow(process, since_ns, must_exist=process in numbers)
         except BaseException:
-            self._program.close()
+            self.close()
             raise
 
     @property
@@ -152,7 +156,7 @@ class ProcessReader:
         self._conversations.is_lossy = self.is_losing
         if self._conversations.is_lossy:
             self._lifecycle.forget_attempts()
-        for event in events:
+        for event in events if self._succession is None else self._succession.select(events):
             if event.kind == Kind.EXITED:
                 self._exited(event.process, event.time_ns)
                 continue
@@ -211,6 +215,8 @@ class ProcessReader:
             self._reaped = lost
             for process in gone:
                 self._exited(process, time.monotonic_ns())
+                if self._succession is not None:
+                    self._succession.exited(process, time.monotonic_ns())
 
     def stop(self) -> None:
         """Stop tracing. The events in the ring can still be read."""
@@ -218,6 +224,8 @@ class ProcessReader:
 
     def close(self) -> None:
         self._program.close()
+        if self._succession is not None:
+            self._succession.close()
 
     def _follow(self, process: int, since_ns: int, *, must_exist: bool) -> None:
         try:
@@ -257,3 +265,11 @@ class ProcessReader:
 
     def _clock_ns(self, monotonic_ns: int) -> int:
         return monotonic_ns + self._ahead_ns
+
+
+def _targets(given: Sequence[str] | FollowedServer) -> tuple[list[int], list[str]]:
+    """Return the PIDs to trace now, and the names of the processes to trace when they start."""
+    if isinstance(given, FollowedServer):
+        return [given.pid], list(given.programs)
+    names = [name for target in given if not target.isdecimal() for name in (KNOWN if target == ANY else (target,))]
+    return [int(target) for target in given if target.isdecimal()], names
