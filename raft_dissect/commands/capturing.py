@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
     Options = argparse.ArgumentParser | argparse._ArgumentGroup
 
+_UNTRACED = "warning: the process has exited, so only packets are captured; --pid follows a server across restarts"
+
 
 def add_sources(command: Options) -> None:
     """Add the options for the sources, the duration and the user."""
@@ -101,11 +103,11 @@ def open_source(
     from raft_dissect.capture.interfaces.live import RING_SIZE, open_interfaces
 
     size = ring_size or RING_SIZE
+    is_quiet = getattr(options, "quiet", False)
+    # A line on standard error would garble the full screen.
+    notify: Callable[[str], object] = (lambda _: None) if is_quiet or getattr(options, "screen", False) else log
     if detected is not None:
-        is_quiet = getattr(options, "quiet", False)
-        # A line on standard error would garble the full screen.
-        is_silent = is_quiet or getattr(options, "screen", False)
-        capture, mode = _open_detected(detected, size, clients, (lambda _: None) if is_silent else log)
+        capture, mode = _open_detected(detected, size, clients, notify)
         if not is_quiet:
             complain(f"found {detected.describe()}; {mode}")
         return capture
@@ -115,6 +117,7 @@ def open_source(
             from raft_dissect.tls.joined import open_both
 
             processes = open_both(options.interface, options.process, options.port, ring_size=size, clients=clients)
+            processes.when_untraced = lambda: notify(_UNTRACED)
         else:
             from raft_dissect.capture.processes import open_processes
 

@@ -15,7 +15,7 @@ from raft_dissect.values import CaptureProblem, TimePassed
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Generator, Iterator, Sequence
+    from collections.abc import Callable, Collection, Generator, Iterator, Sequence
 
     from raft_dissect.capture.capturing import LiveItem
     from raft_dissect.capture.interfaces.live import LiveCapture
@@ -66,6 +66,8 @@ class JoinedCapture(Capturing):
             processes, names, file, self._carrying, interfaces.shutdown, ring_size, clients=clients
         )
         self._given = self._batch_ns = 0
+        self.when_untraced: Callable[[], object] | None = None
+        """Called once if all processes were given by PID and have exited, while the interfaces are still captured."""
         super().__init__([*interfaces.files, self._reader.name], names, interfaces.shutdown)
 
     @property
@@ -98,6 +100,9 @@ class JoinedCapture(Capturing):
     def _all_items(self) -> Generator[LiveItem, None, None]:
         now_ns = released_ns = 0
         for item in self._interfaces.blocks():
+            if self.when_untraced is not None and self._reader.is_over:
+                self.when_untraced()
+                self.when_untraced = None
             if isinstance(item, PacketBlock):
                 yield from self._read_processes(item.columns.times[item.end - 1] + _AHEAD_NS, now_ns)
                 now_ns = self._hold(item)
