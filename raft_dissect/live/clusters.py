@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.state.server_states import ClusterState, ServerState
 from raft_dissect.cluster.thresholds import FOLLOWING_NS
 from raft_dissect.diagnosis.kinds import KINDS
+from raft_dissect.live.availability import Availability, AvailabilityTracker
 from raft_dissect.results.condition import condition
 from raft_dissect.util.units import SECOND_NS
 
@@ -25,6 +26,14 @@ if TYPE_CHECKING:
 _POLL_NS = SECOND_NS
 
 
+class PolledClusters(NamedTuple):
+    """The fields of `LiveState` with the same names."""
+
+    clusters: tuple[ClusterState, ...]
+    conditions: dict[int, Condition]
+    availability: dict[int, Availability]
+
+
 class ClusterPoller:
     """Reads the servers' counters on every call, and evaluates the cluster conditions once a second."""
 
@@ -36,22 +45,26 @@ class ClusterPoller:
         self._polled_ns = 0
         self._cache: dict[Analysis, tuple[object, Condition | None]] = {}
         """The cached conditions. Each is stored with the cluster's leader and servers, and expires if those change."""
+        self._trackers: dict[object, AvailabilityTracker] = {}
+        """By decoded or estimated analysis."""
 
-    def poll(self, now_ns: int, *, is_last: bool) -> tuple[tuple[ClusterState, ...], dict[int, Condition]]:
-        """Return the clusters, and their conditions by cluster number. Each leader is taken from the condition."""
+    def poll(self, now_ns: int, *, is_last: bool) -> PolledClusters:
+        """Return the present state of the clusters. Each leader is taken from the condition."""
         if is_last or not 0 <= now_ns - self._polled_ns < _POLL_NS:
             self._polled_ns, self._cache = now_ns, {}
-        found = [*self._decoded(now_ns)] or [*self._estimated()]
-        conditions = {state.number: present for state, present in found if present is not None}
-        return tuple(
-            state if present is None else _led_by(state, present.leader) for state, present in found
-        ), conditions
+        found = dict(self._decoded(now_ns)) or dict(self._estimated(now_ns))
+        self._trackers = {source: tracker for source, tracker in self._trackers.items() if source in found}
+        return PolledClusters(
+            tuple(state if present is None else _led_by(state, present.leader) for state, present in found.values()),
+            {state.number: present for state, present in found.values() if present is not None},
+            {found[source][0].number: tracker.present for source, tracker in self._trackers.items()},
+        )
 
-    def _decoded(self, now_ns: int) -> Iterator[tuple[ClusterState, Condition | None]]:
+    def _decoded(self, now_ns: int) -> Iterator[tuple[object, tuple[ClusterState, Condition | None]]]:
         for number, (analysis, parts) in enumerate(zip(self._audit.present(), self._audit.parts(), strict=True)):
             state = analysis.state(now_ns)
             if state is not None:
-                yield state._replace(number=number, parts=parts), self._condition(analysis, state, now_ns)
+                yield analysis, (state._replace(number=number, parts=parts), self._condition(analysis, state, now_ns))
 
     def _condition(self, analysis: Analysis, state: ClusterState, now_ns: int) -> Condition | None:
         """Return the cluster's condition; None before its first message."""
@@ -62,15 +75,22 @@ class ClusterPoller:
             if facts is not None:
                 causes = [cause for cause in self._watch.root_causes(analysis) if not _is_outdated(cause, facts, state)]
                 found = condition(facts, causes, self._ports)
+                self._track(analysis, facts, found, now_ns)
             self._cache[analysis] = key, found
         return found
 
-    def _estimated(self) -> Iterator[tuple[ClusterState, Condition]]:
-        clusters = () if self._watch.estimated is None else self._watch.estimated.clusters.values()
-        for number, cluster in enumerate(clusters):
+    def _estimated(self, now_ns: int) -> Iterator[tuple[object, tuple[ClusterState, Condition | None]]]:
+        clusters = {} if self._watch.estimated is None else self._watch.estimated.clusters
+        for number, (analysis, cluster) in enumerate(clusters.items()):
             found = condition(cluster.facts, cluster.findings.lasting, self._ports)
+            self._track(analysis, cluster.facts, found, now_ns)
             servers = tuple(_estimated_server(server, cluster.facts, found) for server in cluster.facts.servers)
-            yield ClusterState(None, None, servers, (), (), (), number, frozenset([number])), found
+            yield analysis, (ClusterState(None, None, servers, (), (), (), number, frozenset([number])), found)
+
+    def _track(self, source: object, facts: ClusterFacts, found: Condition, now_ns: int) -> None:
+        if source not in self._trackers:
+            self._trackers[source] = AvailabilityTracker(now_ns)
+        self._trackers[source].update(facts, found, now_ns)
 
 
 def _is_outdated(finding: Finding, facts: ClusterFacts, state: ClusterState) -> bool:

@@ -127,7 +127,8 @@ class Loop:
             view.names.learn_from(self._audit.present())
 
     def _snapshot(self, now_ns: int, arriving: Sequence[Arrival], *, is_last: bool = False) -> LiveState:
-        clusters, conditions = self._poller.poll(now_ns, is_last=is_last) if self._wants_state or is_last else ((), {})
+        is_wanted = self._wants_state or is_last
+        clusters, conditions, availability = self._poller.poll(now_ns, is_last=is_last) if is_wanted else ((), {}, {})
         statistics = self._dissection.statistics
         late_ns = 0 if self._now_ns is None else self._now_ns() - now_ns
         return LiveState(
@@ -145,6 +146,7 @@ class Loop:
             self._encrypted_ports(now_ns),
             conditions,
             estimated=not self._audit.present(),
+            availability=availability,
         )
 
     def _encrypted_ports(self, now_ns: int) -> Sequence[int]:

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import Snapshot as Facts
     from raft_dissect.cluster.state.server_states import ClusterState
     from raft_dissect.events import ClusterEvent
+    from raft_dissect.live.availability import Availability
     from raft_dissect.report.names import ServerNames
     from raft_dissect.results.condition import Condition
     from raft_dissect.values import Stream
@@ -63,6 +64,8 @@ class LiveState(NamedTuple):
     """Each cluster's condition by cluster number, at most a second old. Absent until the cluster's first message."""
     estimated: bool = False
     """Whether no Raft message could be read, so that `clusters` are estimated."""
+    availability: Mapping[int, Availability] = MappingProxyType({})
+    """Each cluster as the watched server sees it, with the same keys as `conditions`."""
 
     @property
     def messages(self) -> Counter[str]:

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from raft_dissect.live.metrics.clients import ClientsKnown
     from raft_dissect.live.metrics.counts import Key
     from raft_dissect.live.view import LiveState
+    from raft_dissect.results.condition import Condition
     from raft_dissect.util.percentiles import Cumulated, Histogram
 
     Acknowledged = Mapping[tuple[int, str, str], Cumulated]
@@ -36,6 +37,8 @@ class RecorderState(NamedTuple):
     ring_bytes: int
     ring_seconds: float
     is_writing: bool
+    idle_seconds: float
+    """The time since the latest packet that was stored, or since the start."""
 
 
 class TickState(NamedTuple):
@@ -66,24 +69,34 @@ class ScrapeState:
         tick_ns, begun_ns = (0, 0) if tick.snapshot is None else (tick.snapshot.now_ns, tick.snapshot.begun_ns)
         self.now_ns = tick_ns if now_ns is None else now_ns
         self.conditions = {} if tick.snapshot is None else tick.snapshot.conditions
-        """By cluster number."""
+        """By cluster number, like `availability`."""
+        self.availability = {} if tick.snapshot is None else tick.snapshot.availability
         self.estimated = tick.snapshot is not None and tick.snapshot.estimated
         self.servers = {cluster.number: len(cluster.servers) for cluster in clusters}
         """The total number of servers, by cluster number."""
-        self.clusters = tuple(_shown(cluster, tick_ns, begun_ns) for cluster in clusters)
+        self.clusters = tuple(
+            _shown(cluster, self.conditions.get(cluster.number), tick_ns, begun_ns) for cluster in clusters
+        )
         """The clusters, limited to the servers for which series are exported."""
 
 
-def _shown(cluster: ClusterState, now_ns: int, begun_ns: int) -> ClusterState:
-    """Return a cluster without its departed servers. If too many remain, omit the least important ones."""
+def _shown(cluster: ClusterState, condition: Condition | None, now_ns: int, begun_ns: int) -> ClusterState:
+    """Return a cluster without its departed servers. If too many remain, omit the least important ones.
+
+    A missing server has not departed: its alert must not resolve just because the outage is long.
+    """
+    missing = set() if condition is None else {absence.server for absence in condition.absences}
+
+    def is_member(server: ServerState) -> bool:
+        return server.role is not None or server.name in missing
 
     def alive_ns(server: ServerState) -> int:
         return max(server.seen_ns or 0, server.last_message_ns or 0, begun_ns)
 
     def weight(server: ServerState) -> tuple[bool, bool, int]:
-        return server.role is not None, isinstance(server.name, int), alive_ns(server)
+        return is_member(server), isinstance(server.name, int), alive_ns(server)
 
-    here = [server for server in cluster.servers if server.role is not None or now_ns - alive_ns(server) < GONE_NS]
+    here = [server for server in cluster.servers if is_member(server) or now_ns - alive_ns(server) < GONE_NS]
     most = set(sorted(here, key=weight, reverse=True)[:MAX_SERVERS])
     names = {server.name for server in most}
     return cluster._replace(

@@ -11,13 +11,13 @@ from raft_dissect.cluster.facts import AbsenceKind
 from raft_dissect.cluster.state.health import HealthState
 from raft_dissect.diagnosis.kinds import KINDS as FINDING_KINDS
 from raft_dissect.events import KINDS
+from raft_dissect.live.availability import Availability
 from raft_dissect.live.metrics.clients import OUTCOMES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from raft_dissect.capture.interfaces import SourceStatistics
-    from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.cluster.state.server_states import ClusterState, ServerState
     from raft_dissect.live.metrics.clients import ClientsKnown
     from raft_dissect.live.metrics.known import RecorderState, ScrapeState
@@ -68,23 +68,16 @@ def _conditions(known: ScrapeState) -> Iterator[tuple[ClusterState, Condition]]:
             yield cluster, known.conditions[cluster.number]
 
 
-def of_voters(value: Callable[[Quorum], float | None]) -> Callable[[ScrapeState], Iterator[Sample]]:
-    """Return a reader that yields a series for each cluster whose state is known."""
+def of_availability(value: Callable[[Availability], float | None]) -> Callable[[ScrapeState], Iterator[Sample]]:
+    """Return a reader that yields a series for each cluster for which the value is known."""
 
     def read(known: ScrapeState) -> Iterator[Sample]:
-        for cluster, condition in _conditions(known):
-            found = None if condition.members is None or condition.state == "unknown" else value(condition.members)
+        for cluster in known.clusters:
+            found = value(known.availability.get(cluster.number, Availability()))
             if found is not None:
                 yield (label_of(cluster),), found
 
     return read
-
-
-def has_leader(known: ScrapeState) -> Iterator[Sample]:
-    """Yield whether each cluster has a leader. Omit the series if that is unknown, because 0 would signal an outage."""
-    for cluster, condition in _conditions(known):
-        if condition.leader is not None or condition.state == "no_leader":
-            yield (label_of(cluster),), condition.leader is not None
 
 
 def health(known: ScrapeState) -> Iterator[Sample]:

@@ -131,9 +131,9 @@ METRICS: tuple[Metric | HistogramMetric, ...] = (
     Metric(
         "raft_dissect_cluster_has_leader",
         "gauge",
-        "1 with a leader, 0 without; absent while unknown.",
+        "1 if the watched server has a leader, 0 if not; absent if it is down or a spare.",
         _CLUSTER,
-        readers.has_leader,
+        readers.of_availability(lambda seen: seen.has_leader),
     ),
     Metric(
         "raft_dissect_cluster_health",
@@ -168,21 +168,21 @@ METRICS: tuple[Metric | HistogramMetric, ...] = (
         "gauge",
         "Voters; without a known configuration, participating servers.",
         _CLUSTER,
-        readers.of_voters(lambda members: len(members.voters)),
+        readers.of_availability(lambda seen: seen.voters),
     ),
     Metric(
         "raft_dissect_cluster_voters_up",
         "gauge",
-        "Voters that are up.",
+        "Voters that are known to be up.",
         _CLUSTER,
-        readers.of_voters(lambda members: members.up),
+        readers.of_availability(lambda seen: seen.voters_up),
     ),
     Metric(
         "raft_dissect_cluster_may_fail",
         "gauge",
         "Fault tolerance: further voter failures that leave a quorum.",
         _CLUSTER,
-        readers.of_voters(lambda members: members.may_fail),
+        readers.of_availability(lambda seen: seen.may_fail),
     ),
     Metric(
         "raft_dissect_cluster_term",
@@ -411,6 +411,13 @@ METRICS: tuple[Metric | HistogramMetric, ...] = (
         "1 while `record` writes, 0 while its disk is full or failing.",
         (),
         readers.of_recorder(lambda recorder: [((), recorder.is_writing)]),
+    ),
+    Metric(
+        "raft_dissect_ring_idle_seconds",
+        "gauge",
+        "Time since `record` last stored a packet.",
+        (),
+        readers.of_recorder(lambda recorder: [((), recorder.idle_seconds)]),
     ),
     Metric(
         "raft_dissect_build_info",
