@@ -1,4 +1,4 @@
-# Prometheus alert rules for `raft-dissect live --metrics`, scraped as the job raft-dissect.
+# Prometheus alert rules for `raft-dissect live --metrics` and `record --metrics`, scraped as the job raft-dissect.
 groups:
   - name: c-raft
     rules:
@@ -59,3 +59,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: raft-dissect is down or sees no cluster
+      - alert: NothingRecorded
+        expr: raft_dissect_ring_writing == 0 or raft_dissect_ring_idle_seconds > 120
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: raft-dissect record stores no packets

@@ -106,10 +106,13 @@ def run(options: argparse.Namespace) -> int:
         from raft_dissect.commands.record_service import record
 
         return record(options)
+    if options.action == "unit":
+        from raft_dissect.commands.record_unit import print_unit
+
+        return print_unit(options)
     from raft_dissect.commands import record_actions
 
-    actions = {"list": record_actions.print_list, "dump": record_actions.dump, "unit": record_actions.print_unit}
-    return actions[options.action](options)
+    return record_actions.print_list(options) if options.action == "list" else record_actions.dump(options)
 
 
 def _duration(text: str) -> int:

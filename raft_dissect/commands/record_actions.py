@@ -1,26 +1,24 @@
-"""`record list`, `record dump` and `record unit`, none of which needs a running recorder."""
+"""`record list` and `record dump`, neither of which needs a running recorder."""
 
 from __future__ import annotations
 
 import json
 import os
-import shlex
-import sys
 import zlib
-from datetime import timezone
+from contextlib import ExitStack, contextmanager
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
+from raft_dissect.capture.errors import CaptureError
 from raft_dissect.commands.exits import DAMAGED, FINE, complain, usage
 from raft_dissect.commands.outputs import write_private
+from raft_dissect.recorder.bundles import bundles_in
 from raft_dissect.recorder.chunks import decompressed
 from raft_dissect.recorder.directory import Directory
-from raft_dissect.recorder.dump import open_stretches
+from raft_dissect.recorder.dump import open_ring
 from raft_dissect.recorder.listing import listing, listing_lines
 from raft_dissect.recorder.manifest import time_in_name, time_text
-from raft_dissect.recorder.unit import USER, unit_text
-from raft_dissect.util.installation import is_zipapp
-from raft_dissect.util.units import SECOND_NS
+from raft_dissect.recorder.ring import read_segments
 
 if TYPE_CHECKING:
     import argparse
@@ -32,9 +30,8 @@ _PLAIN, _COMPRESSED = ".pcapng", ".pcapng.gz"
 
 
 def print_list(options: argparse.Namespace) -> int:
-    directory = Directory(options.dir)
-    directory.check_format()
-    found = listing(directory)
+    with _recording(options.dir) as directory:
+        found = listing(directory)
     print(json.dumps(found, indent=2) if options.json else "\n".join(listing_lines(found)))
     return FINE
 
@@ -43,9 +40,9 @@ def dump(options: argparse.Namespace) -> int:
     """Write the ring's latest gap-free period to the output file, and earlier periods to numbered files."""
     if options.output is not None and not options.output.endswith((_PLAIN, _COMPRESSED)):
         usage(f"--output must end in {_PLAIN} or {_COMPRESSED}")
-    directory = Directory(options.dir)
-    directory.check_format()
-    with open_stretches(directory, options.last) as stretches:
+    with ExitStack() as stack:
+        with _recording(options.dir) as directory:
+            stretches, unreadable = stack.enter_context(open_ring(directory, options.last))
         if not stretches:
             return complain(f"{directory.path}: the ring is empty")
         paths = _dump_paths(options.output or f"raft-{time_in_name(stretches[0].end_ns)}{_COMPRESSED}", len(stretches))
@@ -53,10 +50,24 @@ def dump(options: argparse.Namespace) -> int:
             _write_stretch(stretch, path, anonymize=options.anonymize)
             note = "" if stretch is stretches[0] else ", before a gap in the recording"
             print(f"{path}: {time_text(stretch.extent.first_ns)} to {time_text(stretch.extent.last_ns)}{note}")
-    damaged = [segment.path for stretch in stretches for segment in stretch.damaged]
+    damaged = sorted([*unreadable, *(segment for stretch in stretches for segment in stretch.damaged)])
     for segment in damaged:
-        complain(f"{segment}: damaged; the rest of this file was left out")
+        complain(f"{segment.path}: damaged; the rest of this file was left out")
     return DAMAGED if damaged else FINE
+
+
+@contextmanager
+def _recording(path: str) -> Iterator[Directory]:
+    """Yield the directory of a recording. Raises CaptureError if there is none, or if it cannot be read."""
+    directory = Directory(path)
+    directory.check_format()
+    try:
+        if not (directory.has_format() or read_segments(directory) or any(map(bundles_in, directory.folders))):
+            raise CaptureError(str(directory.path), "nothing was recorded here; name the directory with --dir")
+        yield directory
+    except OSError as error:
+        problem = "permission denied; run this with sudo" if isinstance(error, PermissionError) else error.strerror
+        raise CaptureError(str(directory.path), str(problem)) from error
 
 
 def _dump_paths(first: str, count: int) -> list[str]:
@@ -94,34 +105,3 @@ def _compressed(pieces: Iterable[bytes]) -> Iterator[bytes]:
     compressor = zlib.compressobj(wbits=zlib.MAX_WBITS | 16)
     yield from map(compressor.compress, pieces)
     yield compressor.flush()
-
-
-def print_unit(options: argparse.Namespace) -> int:
-    if options.pid is not None or options.seconds is not None:
-        usage("--pid and --for do not apply to a service; select the server with --port or --process")
-    folder, user = os.path.abspath(options.dir), options.user or USER
-    program = [os.path.abspath(sys.argv[0])] if is_zipapp() else ["-m", "raft_dissect"]
-    command = [sys.executable, *program, "record", "--dir", folder, "--user", user, *_service_options(options)]
-    print(unit_text(command, folder, user), end="")
-    return FINE
-
-
-def _service_options(options: argparse.Namespace) -> Iterator[str]:
-    """Convert the parsed options back into command-line arguments."""
-    size = options.max_size
-    values = {
-        "--interface": options.interface or (),
-        "--process": options.process or (),
-        "--port": [options.port and ",".join(map(str, options.port))],
-        "--layout": [options.layout],
-        "--tz": [None if options.tz is timezone.utc else str(options.tz).removeprefix("UTC")],
-        "--name": [f"{server}={name}" for server, name in options.name],
-        "--members": [options.members and os.path.abspath(options.members)],
-        "--metrics": [options.metrics],
-        "--keep": [f"{options.keep // SECOND_NS}s"],
-        "--max-size": [size if size % (1 << 20) else f"{size >> 20}M"],
-        "--max-incidents": [options.max_incidents],
-        "--on-incident": [options.on_incident and shlex.join(options.on_incident)],
-    }
-    yield from (f"{option}={value}" for option, given in values.items() for value in given if value)
-    yield from (f"--{flag}" for flag in ("clients", "content") if getattr(options, flag))

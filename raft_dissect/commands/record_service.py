@@ -20,6 +20,7 @@ from raft_dissect.live.loop import Loop
 from raft_dissect.live.silence import SilenceAlarm
 from raft_dissect.recorder.databases import database_devices
 from raft_dissect.recorder.directory import Directory
+from raft_dissect.recorder.ownership import hand_over
 from raft_dissect.recorder.view import Recorder, Settings
 
 if TYPE_CHECKING:
@@ -53,7 +54,7 @@ _IMPORTED_LATER = (
 
 
 def record(options: argparse.Namespace) -> int:
-    """Record until stopped. Raises CaptureError or UnavailableError if the recorder cannot start."""
+    """Record until stopped. Raises CaptureError or UnavailableError if the recorder cannot start or continue."""
     detected = detect(options)
     members = load_members(options, detected.members if detected else None)
     databases = database_devices([str(detected.server.pid)] if detected else options.process or ())
@@ -67,7 +68,8 @@ def record(options: argparse.Namespace) -> int:
         stack.enter_context(directory.locked())
         if database := databases.get(directory.path.stat().st_dev):
             log(f"warning: {directory.path} shares a file system with the database in {database}; prefer another disk")
-        recorder = Recorder(capture, directory, _settings(options, members), running, log)
+        with directory.explained():
+            recorder = Recorder(capture, directory, _settings(options, members), running, log)
         for view in metrics:
             view.recorder = lambda: recorder.state
             view.start()  # only after root is dropped, because capabilities are per thread
@@ -79,8 +81,7 @@ def record(options: argparse.Namespace) -> int:
 
 def _become_user(options: argparse.Namespace, directory: Directory) -> None:
     if os.geteuid() == 0 and options.user != "root":
-        identity = wanted_identity(options.user)
-        directory.hand_over(identity.uid, identity.gid)
+        hand_over(directory, wanted_identity(options.user), takes_over=options.user is not None)
     import_all(_IMPORTED_LATER)
     drop_privileges(options.user, is_loaded=not options.metrics)
     if options.on_incident:

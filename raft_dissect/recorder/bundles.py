@@ -6,11 +6,12 @@ import errno
 import os
 import re
 import shutil
+import stat
 from contextlib import suppress
 from itertools import count
 from typing import TYPE_CHECKING
 
-from raft_dissect.recorder.directory import create_folder, folder_size
+from raft_dissect.recorder.directory import create_folder, entries_of, folder_size
 from raft_dissect.recorder.manifest import CAPTURE, MANIFEST, MEMBERS, read_manifest, time_in_name
 
 if TYPE_CHECKING:
@@ -24,14 +25,21 @@ _REMOVED = ".removed"
 
 def bundles_in(folder: Path) -> list[Path]:
     """Return the bundles in `incidents/` or `pending/`, oldest first. Bundles that the user has renamed are ignored."""
-    paths = folder.iterdir() if folder.exists() else ()
-    return sorted(path for path in paths if _NAME.fullmatch(path.name) and path.is_dir())
+    return [path for path in entries_of(folder) if _NAME.fullmatch(path.name) and stat.S_ISDIR(_mode(path))]
+
+
+def _mode(path: Path) -> int:
+    with suppress(FileNotFoundError):
+        return path.lstat().st_mode
+    return 0
 
 
 def remove_reports(bundle: Path) -> None:
     """Delete the files left by an interrupted attempt to finish a pending bundle."""
     for path in bundle.iterdir():
-        if path.name not in (CAPTURE, MANIFEST, MEMBERS):
+        if stat.S_ISDIR(_mode(path)):
+            shutil.rmtree(path)
+        elif path.name not in (CAPTURE, MANIFEST, MEMBERS) or not path.is_file():
             path.unlink()
 
 
@@ -43,12 +51,8 @@ class Bundles:
         self._max_count, self._max_size = max_count, max_size
         self.in_use: set[str] = set()
         """Names of the bundles that are being written, which are not deleted."""
-        shutil.rmtree(directory.pending / _REMOVED, ignore_errors=True)
-        for bundle in bundles_in(directory.pending):
-            if (bundle / MANIFEST).exists() and (bundle / CAPTURE).exists():
-                remove_reports(bundle)
-            else:
-                shutil.rmtree(bundle)
+        for leftover in directory.pending.glob(f"{_REMOVED}*"):
+            shutil.rmtree(leftover, ignore_errors=True)
         self._sizes: dict[str, int] = {}
         self._scan()
         self._trim(0, 0)
@@ -56,7 +60,10 @@ class Bundles:
     def path(self, name: str) -> Path:
         """Return the current path of a bundle."""
         pending = self.directory.pending / name
-        return pending if pending.exists() else self.directory.incidents / name
+        return pending if os.path.exists(pending) else self.directory.incidents / name
+
+    def exists(self, name: str) -> bool:
+        return os.path.isdir(self.path(name))
 
     def names(self) -> list[str]:
         """Return the names of all bundles, oldest first."""
@@ -80,13 +87,14 @@ class Bundles:
         self._trim(size, 0)
         if sum(self._sizes.values()) + size > self._max_size:
             raise OSError(errno.EFBIG, "--max-size is reached")
-        self._sizes[name] += size
+        self._sizes[name] = self._sizes.get(name, 0) + size
 
     def publish(self, name: str) -> Path:
         """Move a finished bundle into `incidents/`."""
         target = self.directory.incidents / name
         with suppress(FileExistsError):
             create_folder(self.directory.incidents)  # the user may have deleted it with all bundles
+        shutil.rmtree(target, ignore_errors=True)  # an earlier copy, restored together with the pending one
         os.rename(self.directory.pending / name, target)
         self._sizes[name] = folder_size(target)
         self._trim(0, 0)
@@ -101,12 +109,13 @@ class Bundles:
 
     def remove(self, name: str) -> None:
         """Delete a bundle atomically, so that a partial bundle is never visible."""
-        bundle, removed = self.path(name), self.directory.pending / _REMOVED
-        if bundle.exists():
+        bundle, removed = self.path(name), self.directory.pending / f"{_REMOVED}-{name}"
+        self._sizes.pop(name, None)
+        # A bundle that is gone, or that belongs to another user, must not prevent new bundles.
+        with suppress(FileNotFoundError, PermissionError):
             shutil.rmtree(removed, ignore_errors=True)
             bundle.rename(removed)
-            shutil.rmtree(removed)
-        self._sizes.pop(name, None)
+            shutil.rmtree(removed, ignore_errors=True)
 
     def _scan(self) -> None:
         """Rescan the bundles, since the user may have deleted some. Bundles in use keep their reserved space."""

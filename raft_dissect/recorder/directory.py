@@ -6,6 +6,7 @@ import errno
 import fcntl
 import json
 import os
+import re
 import stat
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -19,7 +20,12 @@ if TYPE_CHECKING:
 FORMAT = 1
 """The format version of the ring and the manifests; see docs/compatibility.md."""
 MIN_SIZE = 8 << 20
-_PRIVATE_FOLDER, _PRIVATE_FILE = 0o700, 0o600
+PRIVATE_FOLDER, _PRIVATE_FILE = 0o700, 0o600
+NO_SPACE = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+"""The errors that end by themselves when space is freed."""
+_FORMAT_FILE = "format.json"
+_OWN_NAME = re.compile(r"\d{10}-\d{10}\.|\d{8}T\d{6}Z-")
+"""Matches the start of the name of a segment or a bundle."""
 _BLOCK = 4096
 _BOOKKEEPING = 128 * 1024
 """Bytes reserved for the folders, the format file and a manifest that is being replaced."""
@@ -77,38 +83,14 @@ class Directory:
         self.incidents = self.path / "incidents"
         self.pending = self.path / "pending"
         """Bundles that are incomplete: being recorded, awaiting their reports, or being removed."""
-        self._format = self.ring / "format.json"
+        self.folders = (self.ring, self.incidents, self.pending)
+        self._format = self.ring / _FORMAT_FILE
+        self._lock: int | None = None
 
     def space(self) -> Space:
         found = os.statvfs(self.path)
         reserve = min(max(found.f_blocks * found.f_frsize // 20, _MIN_RESERVE), _MAX_RESERVE)
         return Space(found.f_bavail * found.f_frsize, reserve)
-
-    def hand_over(self, uid: int, gid: int) -> None:
-        """As root, create the missing directories for the recording user. Raises UnavailableError.
-
-        The owner of an existing directory is changed only if the directory is private and empty, as after `mktemp -d`.
-        """
-        with self._explained():
-            with suppress(FileExistsError):
-                self.path.mkdir(_PRIVATE_FOLDER)
-            top = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
-            try:
-                self._hand_over(top, uid, gid)
-            finally:
-                os.close(top)
-
-    def _hand_over(self, top: int, uid: int, gid: int) -> None:
-        found = os.fstat(top)
-        if found.st_uid != 0:
-            return  # the folder's owner could replace its entries while root works on them
-        if stat.S_IMODE(found.st_mode) == _PRIVATE_FOLDER and not os.listdir(top):
-            os.fchown(top, uid, gid)
-            return
-        for folder in (self.ring, self.incidents, self.pending):
-            with suppress(FileExistsError):
-                os.mkdir(folder.name, _PRIVATE_FOLDER, dir_fd=top)
-                os.chown(folder.name, uid, gid, dir_fd=top, follow_symlinks=False)
 
     @contextmanager
     def locked(self) -> Iterator[None]:
@@ -116,50 +98,121 @@ class Directory:
 
         Raises UnavailableError, or CaptureError if the directory's format is not supported.
         """
-        with self._explained():
-            for folder in (self.path, self.ring, self.incidents, self.pending):
-                folder.mkdir(_PRIVATE_FOLDER, exist_ok=True)
-            for folder in (self.ring, self.incidents, self.pending):
-                folder.chmod(_PRIVATE_FOLDER)  # this also fails if another user owns the folder
-            lock = os.open(self.ring, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                raise UnavailableError(str(self.path), "another recorder is using this directory") from None
-            if self._format.exists():
-                self.check_format()
-            else:
-                with self._explained():
-                    replace_file(self._format, json.dumps({"format": FORMAT}).encode() + b"\n")
+            with self.explained():
+                self._create()
             yield
         finally:
+            self._unlock()
+
+    def repair(self) -> bool:
+        """Restore the layout and the lock if they were removed or changed, and return whether that was necessary.
+
+        Raises OSError if the disk is full. Raises the errors of `locked` if recording cannot continue.
+        """
+        with suppress(OSError):
+            if self._is_locked() and self._format.is_file() and all(map(_is_private, self.folders)):
+                return False
+        try:
+            self._create()
+        except OSError as error:
+            if error.errno in NO_SPACE:
+                raise
+            raise self.unavailable(error) from error
+        return True
+
+    def _create(self) -> None:
+        self.check_format()
+        if foreign := self.foreign_folder():
+            raise UnavailableError(str(foreign), "this holds other data than the recorder's; choose another --dir")
+        for folder in (self.path, *self.folders):
+            folder.mkdir(PRIVATE_FOLDER, exist_ok=True)
+        for folder in self.folders:
+            folder.chmod(PRIVATE_FOLDER)  # this also fails if another user owns the folder
+        if not self._is_locked():
+            self._unlock()
+            self._lock = os.open(self.ring, os.O_RDONLY | os.O_DIRECTORY)
+            try:
+                fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                raise UnavailableError(str(self.path), "another recorder is using this directory") from None
+        if self._stored_format() is None:
+            with suppress(OSError):
+                self._format.rmdir()  # only a folder cannot be replaced
+            replace_file(self._format, json.dumps({"format": FORMAT}).encode() + b"\n")
+
+    def _is_locked(self) -> bool:
+        return self._lock is not None and os.path.samestat(os.fstat(self._lock), self.ring.stat())
+
+    def _unlock(self) -> None:
+        lock, self._lock = self._lock, None
+        if lock is not None:
             os.close(lock)
 
+    def foreign_folder(self) -> Path | None:
+        """Return a folder that has the name of one of the recorder's, but belongs to another program."""
+        if self._lock is not None or self.has_format():
+            return None
+        for folder in self.folders:
+            with suppress(OSError):
+                names = os.listdir(folder)
+                if names and not _is_private(folder) and not any(map(_OWN_NAME.match, names)):
+                    return folder
+        return None
+
+    def has_format(self) -> bool:
+        """Whether the format file exists, which shows that a recorder has used the directory."""
+        return os.path.isfile(self._format)
+
     def check_format(self) -> None:
-        """Raise CaptureError unless this is a recorder's directory in a format that this release knows."""
-        try:
-            found = json.loads(self._format.read_bytes())["format"]
-        except FileNotFoundError:
-            raise CaptureError(str(self.path), "nothing was recorded here; name the directory with --dir") from None
-        except PermissionError:
-            raise CaptureError(str(self.path), "permission denied; run this with sudo") from None
-        except (OSError, ValueError, LookupError, TypeError):
-            raise CaptureError(str(self._format), "unreadable or damaged") from None
-        if found != FORMAT:
+        """Raise CaptureError if the ring has an unknown format.
+
+        A missing or damaged format file is no obstacle, because chunks and manifests identify themselves.
+        """
+        found = self._stored_format()
+        if found is not None and found != FORMAT:
             raise CaptureError(str(self.path), f"the ring has format {found!r}, and this release reads only {FORMAT}")
 
+    def _stored_format(self) -> object:
+        found = read_json(self._format)
+        return found.get("format") if isinstance(found, dict) else None
+
     @contextmanager
-    def _explained(self) -> Iterator[None]:
+    def explained(self) -> Iterator[None]:
+        """Convert an OSError into an UnavailableError."""
         try:
             yield
         except OSError as error:
-            from raft_dissect.capture.interfaces.privileges import user_name  # Linux only
+            raise self.unavailable(error) from error
 
-            user = user_name(os.geteuid())
-            advice = (f"create a directory for the recorder: sudo install -d -m 700 -o {user} DIRECTORY",)
-            problem = f"user {user} cannot record here: {error.strerror}"
-            raise UnavailableError(str(self.path), problem, advice * isinstance(error, PermissionError)) from error
+    def unavailable(self, error: OSError) -> UnavailableError:
+        """Explain to the user that an error prevents recording."""
+        from raft_dissect.capture.interfaces.privileges import user_name  # Linux only
+
+        user = user_name(os.geteuid())
+        advice = (f"create a directory for the recorder: sudo install -d -m 700 -o {user} DIRECTORY",)
+        problem = f"user {user} cannot record here: {error.strerror}"
+        return UnavailableError(str(self.path), problem, advice * isinstance(error, PermissionError))
+
+
+def _is_private(folder: Path) -> bool:
+    return folder.stat().st_mode & ~stat.S_ISGID == stat.S_IFDIR | PRIVATE_FOLDER
+
+
+def entries_of(folder: Path) -> list[Path]:
+    """Return the sorted entries of a folder; none if it is missing or is not a folder. Raises OSError."""
+    try:
+        return sorted(folder.iterdir())
+    except (FileNotFoundError, NotADirectoryError):
+        return []
+
+
+def read_json(path: Path) -> object:
+    """Return the value in a JSON file; None if the file is missing, unreadable or damaged."""
+    try:
+        return json.loads(path.read_bytes()) if path.is_file() else None  # opening a FIFO would block
+    except (OSError, ValueError, RecursionError):
+        return None
 
 
 def on_disk(size: int) -> int:
@@ -183,11 +236,13 @@ def create_file(path: Path) -> int:
 
 def create_folder(path: Path) -> None:
     """Create a folder that only its owner can enter."""
-    path.mkdir(_PRIVATE_FOLDER)
+    path.mkdir(PRIVATE_FOLDER)
 
 
 def append(descriptor: int, size: int, data: bytes) -> None:
     """Append to a file that is `size` bytes long. On failure, leave the file unchanged and raise OSError."""
+    if os.fstat(descriptor).st_size != size:  # writing at the old end would leave a hole
+        raise OSError(errno.ESTALE, "another program has changed the file")
     written = 0
     try:
         while written < len(data):

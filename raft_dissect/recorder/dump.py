@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import os
 from contextlib import ExitStack, contextmanager, suppress
-from itertools import groupby
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.recorder.chunks import Extent, read_chunks
 from raft_dissect.recorder.ring import read_segments
@@ -39,19 +38,35 @@ class Stretch:
                 self.damaged.append(segment)
 
 
+class OpenRing(NamedTuple):
+    stretches: list[Stretch]
+    """Newest first."""
+    unreadable: list[Segment]
+    """The segments in the requested period that have data, but no chunk."""
+
+
 @contextmanager
-def open_stretches(directory: Directory, last_ns: int | None) -> Iterator[list[Stretch]]:
-    """Open the segments that cover the requested recent duration, newest stretch first. Raises OSError.
+def open_ring(directory: Directory, last_ns: int | None) -> Iterator[OpenRing]:
+    """Open the segments that cover the requested recent duration. Raises OSError.
 
     The open segments stay readable even if a running recorder deletes them.
     """
     with ExitStack() as stack:
-        opened, span_ns = [], 0
-        for segment in reversed(read_segments(directory)):
-            if segment.extent.size and (last_ns is None or span_ns < last_ns):
-                with suppress(FileNotFoundError):
-                    descriptor = os.open(segment.path, os.O_RDONLY)
-                    stack.callback(os.close, descriptor)
-                    opened.append((segment, descriptor))
-                    span_ns += segment.extent.span_ns
-        yield [Stretch([*group][::-1]) for _, group in groupby(opened, lambda pair: pair[0].run)]
+        groups: list[list[tuple[Segment, int]]] = []
+        unreadable, span_ns = [], 0
+        segments = read_segments(directory)
+        for segment in reversed(segments):
+            if last_ns is not None and span_ns >= last_ns:
+                break
+            if not segment.extent.size:
+                if segment.is_torn and segment is not segments[-1]:  # the last one may be getting its first chunk
+                    unreadable.append(segment)
+                continue
+            with suppress(FileNotFoundError):
+                descriptor = os.open(segment.path, os.O_RDONLY)
+                stack.callback(os.close, descriptor)
+                if not groups or not segment.is_continued_by(groups[-1][-1][0]):
+                    groups.append([])
+                groups[-1].append((segment, descriptor))
+                span_ns += segment.extent.span_ns
+        yield OpenRing([Stretch(group[::-1]) for group in groups], unreadable)

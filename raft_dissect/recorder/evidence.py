@@ -31,7 +31,8 @@ class Evidence:
 
     def __init__(self, bundles: Bundles, manifest: Manifest, time_ns: int, max_size: int) -> None:
         """`max_size` bounds the capture, in bytes. Raises OSError."""
-        self._bundles, self._manifest, self._max_size = bundles, manifest, max_size
+        self._bundles, self.manifest, self._max_size = bundles, manifest, max_size
+        self.time_ns = time_ns
         self._path = bundles.create(time_ns, manifest.trigger["kind"])
         self.name = self._path.name
         self._file: int | None = None
@@ -46,30 +47,41 @@ class Evidence:
                 self._copy(segment, self._file)
             if members is not None:
                 replace_file(self._path / MEMBERS, members)
-            self._manifest.write(self._path)
+            self.manifest.write(self._path)
         except OSError:
-            self._release()
-            self._bundles.remove(self.name)
+            self.discard()
             raise
+
+    def is_intact(self) -> bool:
+        """Whether the capture is still on disk as it was written."""
+        with suppress(OSError):
+            return (self._path / CAPTURE).lstat().st_size == self._size
+        return False
+
+    def discard(self) -> None:
+        """Delete whatever is left of the bundle."""
+        self._release()
+        with suppress(OSError):
+            self._bundles.remove(self.name)
 
     def add(self, chunk: Chunk | None) -> None:
         """Append a chunk. A lost chunk (None) ends the capture, because a gap would look like an outage."""
-        if self._manifest.truncated:
+        if self.manifest.truncated:
             return
-        self._manifest.truncated = True
+        self.manifest.truncated = True
         if self._file is not None and chunk is not None and self._size + len(chunk.data) <= self._max_size:
             with suppress(OSError):
                 self._append(self._file, chunk.data)
-                self._manifest.truncated = False
-        if self._manifest.truncated:
+                self.manifest.truncated = False
+        if self.manifest.truncated:
             self._save()
 
     def note(self, finding: FindingRecord) -> None:
-        self._manifest.findings.append(finding)
+        self.manifest.findings.append(finding)
         self._save()
 
     def close(self, time_ns: int, closed_by: ClosedBy) -> None:
-        self._manifest.closed, self._manifest.closed_by = time_text(time_ns), closed_by
+        self.manifest.closed, self.manifest.closed_by = time_text(time_ns), closed_by
         self._save()
         self._release()
 
@@ -85,7 +97,7 @@ class Evidence:
 
     def _save(self) -> None:
         with suppress(OSError):  # on a full disk the earlier manifest stays
-            self._manifest.write(self._path)
+            self.manifest.write(self._path)
 
     def _release(self) -> None:
         file, self._file = self._file, None

@@ -14,7 +14,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
 
 from raft_dissect.recorder.bundles import bundles_in, remove_reports
-from raft_dissect.recorder.manifest import CAPTURE, read_manifest
+from raft_dissect.recorder.manifest import CAPTURE, has_later_format
 from raft_dissect.recorder.reports import finish_bundle
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from raft_dissect.recorder.bundles import Bundles
 
 _PR_SET_PDEATHSIG = 1
-_NO_ROOM, _FAILED = 1, 2
+_NO_ROOM, _FAILED, _LOST = 1, 2, 3
 _RETRY_SECONDS = 60.0
 """Retry delay after running out of disk space; it doubles each time. Other failures are retried at the next start."""
 _QUICK_SIZE = 1 << 20
@@ -88,18 +88,19 @@ class Finisher:
                 os.waitpid(self._job.pid, 0)
                 self._discard_reports(self._job.name)
                 self._job = None
-        for bundle in bundles_in(self._bundles.directory.pending):
-            self._log(f"{bundle} has its capture, and gets its reports at the next start")
+        with suppress(OSError):
+            for bundle in bundles_in(self._bundles.directory.pending):
+                self._log(f"{bundle} has its capture, and gets its reports at the next start")
 
     def _is_quick(self, name: str) -> bool:
         with suppress(OSError):
             return (self._bundles.path(name) / CAPTURE).stat().st_size <= _QUICK_SIZE
-        return False
+        return True
 
     def _start(self, name: str) -> None:
         bundle, parent = self._bundles.directory.pending / name, os.getpid()
-        if not bundle.exists():
-            return  # the bundle was deleted to free space
+        if not os.path.exists(bundle) or has_later_format(bundle):
+            return  # it was deleted to free space, or is left to the release that wrote it
         try:
             room = min(self._room, self._bundles.directory.space().usable)
             with warnings.catch_warnings():
@@ -116,7 +117,11 @@ class Finisher:
     def _finished(self, name: str, code: int) -> None:
         if code:
             self._discard_reports(name)
-        if code == _NO_ROOM:
+        if code == _LOST or not self._bundles.exists(name):
+            with suppress(OSError):
+                self._bundles.remove(name)
+            self._log(f"incident {name} is lost: its capture is empty or was removed")
+        elif code == _NO_ROOM:
             self._postpone(name, "no room for its reports")
         elif code:
             self._log(f"{self._bundles.path(name)} stays pending: its reports failed; try `raft-dissect report` on it")
@@ -150,10 +155,8 @@ def _child(bundle: Path, parent: int, room: int, zone: tzinfo) -> NoReturn:
             signal.signal(number, signal.SIG_IGN)  # signals reach the whole process group; the parent handles them
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
         os.closerange(3, os.sysconf("SC_OPEN_MAX"))
-        manifest = read_manifest(bundle)
-        if manifest is not None and os.getppid() == parent:
-            finish_bundle(bundle, manifest, room, zone)
-            code = 0
+        if os.getppid() == parent:
+            code = 0 if finish_bundle(bundle, room, zone) else _LOST
     except OSError as error:
         code = _NO_ROOM if error.errno in (errno.ENOSPC, errno.EDQUOT) else _FAILED
     finally:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import asdict
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.recorder.bundles import bundles_in
@@ -22,13 +23,14 @@ if TYPE_CHECKING:
 def listing(directory: Directory) -> dict[str, Any]:
     """The JSON of `record list`. Raises OSError."""
     segments = read_segments(directory)
-    extents = [segment.extent for segment in segments if segment.extent.size]
+    filled = [segment for segment in segments if segment.extent.size]
+    extents = [segment.extent for segment in filled]
     ring = {
         "begin": time_text(extents[0].first_ns) if extents else None,
         "end": time_text(extents[-1].last_ns) if extents else None,
         "seconds": round(sum(extent.span_ns for extent in extents) / SECOND_NS, 3),
         "bytes": sum(segment.occupied for segment in segments),
-        "runs": len({segment.run for segment in segments if segment.extent.size}),
+        "runs": len(filled) - sum(first.is_continued_by(second) for first, second in pairwise(filled)),
     }
     incidents, pending = ([*map(_bundle, bundles_in(folder))] for folder in (directory.incidents, directory.pending))
     return {"format": FORMAT, "ring": ring, "incidents": incidents, "pending": pending}

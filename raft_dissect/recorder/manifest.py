@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import asdict, dataclass, field
 from datetime import datetime, timezone
-from typing import TYPE_CHECKING, TypedDict
+from types import UnionType
+from typing import TYPE_CHECKING, Any, TypedDict, Union, get_args, get_origin, get_type_hints
 
 from raft_dissect import __version__
-from raft_dissect.recorder.directory import FORMAT, replace_file
+from raft_dissect.recorder.directory import FORMAT, read_json, replace_file
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
@@ -65,17 +66,50 @@ class Manifest:
         replace_file(bundle / MANIFEST, json.dumps(asdict(self), indent=2).encode() + b"\n", scratch)
 
 
+_TYPES, _FINDING_TYPES = get_type_hints(Manifest), get_type_hints(FindingRecord)
+
+
 def read_manifest(bundle: Path) -> Manifest | None:
     """Return the manifest; None if it is missing, damaged or in another format. Unknown keys are ignored."""
-    try:
-        found = json.loads((bundle / MANIFEST).read_bytes())
-        manifest = Manifest(**{key.name: found[key.name] for key in fields(Manifest) if key.name in found})
-        parse_time(manifest.opened)
-        records = (manifest.trigger, manifest.first_finding or manifest.trigger, *manifest.findings)
-        is_valid = all(record.keys() >= FindingRecord.__required_keys__ for record in records)
-    except (OSError, ValueError, TypeError, AttributeError):
+    found = read_json(bundle / MANIFEST)
+    if not isinstance(found, dict):
         return None
+    values = {key: found[key] for key in _TYPES if key in found}
+    try:
+        manifest = Manifest(**values)
+        parse_time(manifest.opened)
+    except (ValueError, TypeError):
+        return None
+    is_valid = all(_has_type(value, _TYPES[key]) for key, value in values.items())
     return manifest if is_valid and manifest.format == FORMAT else None
+
+
+def has_later_format(bundle: Path) -> bool:
+    """Whether the manifest was written by a release with another format, so that the bundle must not be changed."""
+    found = read_json(bundle / MANIFEST)
+    return isinstance(found, dict) and type(found.get("format")) is int and found["format"] > FORMAT
+
+
+def salvaged_manifest(bundle: Path) -> Manifest:
+    """Return a manifest for a bundle that has lost its own, from the bundle's name. Raises ValueError."""
+    time, kind = bundle.name.split("-")[:2]
+    opened = datetime.strptime(time, "%Y%m%dT%H%M%S%z").strftime(_TIME)
+    trigger = FindingRecord(kind=kind, severity="warning", text="The manifest was damaged.", servers=[], time=opened)
+    return Manifest(trigger=trigger, findings=[trigger], opened=opened)
+
+
+def _has_type(value: object, hint: Any) -> bool:
+    """Whether a JSON value matches a type annotation of `Manifest`."""
+    origin, inner = get_origin(hint), get_args(hint)
+    if origin in (Union, UnionType):
+        return any(_has_type(value, option) for option in inner)
+    if isinstance(value, list):
+        return origin is list and all(_has_type(item, inner[0]) for item in value)
+    if isinstance(value, dict) and hint is FindingRecord:
+        return all(key in value and _has_type(value[key], kind) for key, kind in _FINDING_TYPES.items())
+    if isinstance(value, dict):
+        return origin is dict and all(_has_type(item, inner[1]) for item in value.values())
+    return type(value) is hint
 
 
 def finding_record(finding: Finding, time_ns: int | None, names: ServerNames) -> FindingRecord:

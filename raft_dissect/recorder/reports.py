@@ -9,13 +9,23 @@ from itertools import chain
 from typing import TYPE_CHECKING
 
 from raft_dissect.api import events
+from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.member_files import read_members
 from raft_dissect.capture.running_time import RunningTime
 from raft_dissect.content.writes import SAMPLES
 from raft_dissect.dissection import Dissection
+from raft_dissect.recorder.bundles import remove_reports
 from raft_dissect.recorder.chunks import Extent, read_chunks
 from raft_dissect.recorder.directory import create_file, on_disk
-from raft_dissect.recorder.manifest import CAPTURE, MANIFEST, MEMBERS, finding_record, time_text
+from raft_dissect.recorder.manifest import (
+    CAPTURE,
+    MANIFEST,
+    MEMBERS,
+    finding_record,
+    read_manifest,
+    salvaged_manifest,
+    time_text,
+)
 from raft_dissect.report.as_json import report_json
 from raft_dissect.report.events.records import EventRecords
 from raft_dissect.report.html import Watcher, html_page
@@ -24,6 +34,7 @@ from raft_dissect.report.text.as_text import report_text
 from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
 from raft_dissect.results.builder import ReportBuilder
+from raft_dissect.wire import LAYOUTS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -35,13 +46,24 @@ if TYPE_CHECKING:
 _WIDTH = 120
 
 
-def finish_bundle(bundle: Path, manifest: Manifest, room: int, zone: tzinfo) -> None:
+def finish_bundle(bundle: Path, room: int, zone: tzinfo) -> bool:
     """Write at most `room` bytes of reports into a bundle, in the given time zone. Raises OSError or CaptureError.
 
-    This function changes the working directory, so that the reports name their capture without a path.
+    Returns False if nothing is left of the capture. This function changes the working directory, so that the reports
+    name their capture without a path.
     """
     os.chdir(bundle)
-    extent = _finish_capture()
+    remove_reports(bundle)
+    extent = _finish_capture() if os.path.exists(CAPTURE) else Extent()
+    if not extent.size:
+        return False
+    manifest = read_manifest(bundle)
+    if manifest is None or not _has_valid_options(manifest):
+        manifest = salvaged_manifest(bundle)
+    try:
+        read_members(MEMBERS)
+    except CaptureError:
+        (bundle / MEMBERS).unlink(missing_ok=True)
     manifest.begin, manifest.end, manifest.drops = time_text(extent.first_ns), time_text(extent.last_ns), extent.dropped
     manifest.closed = manifest.closed or manifest.end
     for name, pieces in _contents(manifest, zone):
@@ -51,6 +73,12 @@ def finish_bundle(bundle: Path, manifest: Manifest, room: int, zone: tzinfo) -> 
     folder = os.open(bundle, os.O_RDONLY)
     os.fsync(folder)  # the rename that publishes the bundle must not reach the disk first
     os.close(folder)
+    return True
+
+
+def _has_valid_options(manifest: Manifest) -> bool:
+    is_layout = manifest.layout is None or any(layout.label == manifest.layout for layout in LAYOUTS)
+    return is_layout and all(0 < port < 1 << 16 for port in manifest.ports or ())
 
 
 def _finish_capture() -> Extent:

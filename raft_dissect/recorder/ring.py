@@ -5,12 +5,14 @@ from __future__ import annotations
 import errno
 import os
 import re
+import stat
 from collections import deque
 from contextlib import suppress
+from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.recorder.chunks import Extent, extent_of
-from raft_dissect.recorder.directory import append, create_file, on_disk
+from raft_dissect.recorder.directory import append, create_file, entries_of, on_disk
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
@@ -35,17 +37,35 @@ class Segment(NamedTuple):
     extent: Extent
     occupied: int
     """Bytes on disk, including a torn chunk at the end."""
+    is_torn: bool = False
+    """Whether the file ends with bytes that are not a complete chunk."""
+
+    def is_continued_by(self, other: Segment) -> bool:
+        """Whether nothing is missing between the end of this segment and the start of another."""
+        return (other.run, other.number) == (self.run, self.number + 1) and not self.is_torn
+
+    def is_unchanged(self) -> bool:
+        """Whether the file still exists, and has its recorded size."""
+        with suppress(OSError):
+            size = self.path.lstat().st_size
+            return on_disk(size) == self.occupied if self.is_torn else size == self.extent.size
+        return False
 
 
 def read_segments(directory: Directory) -> list[Segment]:
-    """Return the segments of a ring, oldest first. Raises OSError."""
-    segments = []
-    for path in sorted(directory.ring.iterdir()):
-        if name := _NAME.fullmatch(path.name):
-            with suppress(FileNotFoundError):  # a running recorder has just deleted the file
-                occupied = on_disk(path.stat().st_size)
-                segments.append(Segment(path, int(name[1]), int(name[2]), extent_of(path), occupied))
-    return segments
+    """Return the segments of a ring, oldest first. An unreadable one has an empty extent. Raises OSError."""
+    return [segment for path in entries_of(directory.ring) if (segment := _read_segment(path)) is not None]
+
+
+def _read_segment(path: Path) -> Segment | None:
+    name, found, extent = _NAME.fullmatch(path.name), None, Extent()
+    with suppress(FileNotFoundError):  # a running recorder has just deleted the file
+        found = path.lstat()
+    if name is None or found is None or not stat.S_ISREG(found.st_mode):
+        return None
+    with suppress(OSError):
+        extent = extent_of(path)
+    return Segment(path, int(name[1]), int(name[2]), extent, on_disk(found.st_size), extent.size < found.st_size)
 
 
 class Ring:
@@ -55,7 +75,7 @@ class Ring:
     """
 
     def __init__(self, directory: Directory, keep_ns: int, max_size: int) -> None:
-        self._directory = directory
+        self.directory = directory
         self._keep_ns = keep_ns
         self._max_size = self._limit = max_size
         self._segments = deque(read_segments(directory))
@@ -76,7 +96,28 @@ class Ring:
 
     def current_run(self) -> list[Segment]:
         """The most recent segments that have no gap between them."""
-        return [segment for segment in self._segments if segment.run == self._run]
+        run: list[Segment] = []
+        for segment in reversed(self._segments):
+            if not (segment.is_continued_by(run[-1]) if run else segment.run == self._run):
+                break
+            run.append(segment)
+        return run[::-1]
+
+    def repair(self, *, is_thorough: bool = False) -> bool:
+        """Recover from files or folders that another program has removed or changed, and return whether it had to.
+
+        Call this only between chunks, because it can make a new segment due. Older segments are checked only once per
+        segment, or if `is_thorough`. Raises the errors of `Directory.repair`.
+        """
+        has_changed = self.directory.repair()
+        count = len(self._segments) if has_changed or is_thorough or self._file is None else 1
+        changed = [segment for segment in islice(reversed(self._segments), count) if not segment.is_unchanged()]
+        if changed:
+            if changed[0] is self._segments[-1]:
+                self.close()
+            found = (_read_segment(segment.path) if segment in changed else segment for segment in self._segments)
+            self._segments = deque(filter(None, found))
+        return has_changed or bool(changed)
 
     def is_segment_due(self) -> bool:
         """Whether the next chunk starts a segment, and must therefore begin with a file header."""
@@ -92,7 +133,7 @@ class Ring:
 
     def make_room(self, size: int) -> None:
         """Delete the oldest segments, except the newest one, until `size` bytes can be written. Raises OSError."""
-        while len(self._segments) > 1 and self._directory.space().usable < size:
+        while len(self._segments) > 1 and self.directory.space().usable < size:
             self._segments[0].path.unlink(missing_ok=True)
             self._segments.popleft()
 
@@ -102,7 +143,7 @@ class Ring:
         self._run = None
 
     def _append(self, chunk: Chunk) -> None:
-        space, size = self._directory.space(), on_disk(chunk.extent.size)
+        space, size = self.directory.space(), on_disk(chunk.extent.size)
         # When free space nears the reserve, the ring stops growing. Recording stops only if other programs keep filling
         # the disk.
         is_low_on_space = space.usable - size < space.reserve
@@ -124,7 +165,7 @@ class Ring:
     def _begin_segment(self) -> int:
         self._number += 1
         self._run = self._run or self._number
-        path = self._directory.ring / f"{self._number:010}-{self._run:010}.pcapng.gz"
+        path = self.directory.ring / f"{self._number:010}-{self._run:010}.pcapng.gz"
         file = create_file(path)
         self._segments.append(Segment(path, self._number, self._run, Extent(), 0))
         return file

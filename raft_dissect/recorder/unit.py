@@ -5,8 +5,6 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from raft_dissect.recorder.directory import Directory
-
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -15,6 +13,7 @@ CAPABILITIES = (
     "CAP_NET_RAW",  # to capture packets
     *("CAP_BPF", "CAP_PERFMON", "CAP_SYS_RESOURCE"),  # for the eBPF program and its ring buffer
     *("CAP_SYS_PTRACE", "CAP_DAC_READ_SEARCH", "CAP_SYS_ADMIN"),  # the server's sockets, files and network namespace
+    *("CAP_CHOWN", "CAP_DAC_OVERRIDE"),  # to create the user's folders in a directory of another owner
     *("CAP_SETUID", "CAP_SETGID"),  # to drop all of these privileges
 )
 _UNIT = """\
@@ -29,10 +28,9 @@ StartLimitIntervalSec=0
 
 [Service]
 Type=exec
-ExecStartPre=+/usr/bin/install -d -m 0700 -o {user} {folder}
-# Take over what another user recorded here.
-ExecStartPre=-+/usr/bin/chown -fhR {user} {own}
-ExecStart={command}
+# An existing directory keeps its owner and mode; the recorder creates its own folders in it.
+ExecStartPre=+/bin/sh -c {create} sh {user} {folder}
+{environment}ExecStart={command}
 Restart=always
 RestartSec=10
 KillMode=mixed
@@ -70,14 +68,17 @@ WantedBy=multi-user.target
 _PLAIN = re.compile(r"[\w@+=:,./-]+", re.ASCII)
 
 
-def unit_text(command: Sequence[str], folder: str, user: str) -> str:
-    """Return a unit that runs a command line as a service with write access to only one folder, owned by `user`."""
-    directory = Directory(folder)
+def unit_text(command: Sequence[str], folder: str, user: str, python_path: str | None = None) -> str:
+    """Return a unit that runs a command line as a service with write access to only one folder.
+
+    `python_path` is the folder that contains this package, if Python does not find it by default.
+    """
     return _UNIT.format(
         useradd=f"#   useradd --system --shell /usr/sbin/nologin {USER}\n" if user == USER else "",
         user=_argument(user),
         folder=_argument(folder),
-        own=" ".join(_argument(str(path)) for path in (directory.ring, directory.incidents, directory.pending)),
+        create=_argument('test -e "$2" || install -d -m 0700 -o "$1" "$2"'),
+        environment="" if python_path is None else f"Environment={_quoted(f'PYTHONPATH={python_path}')}\n",
         mounted=_quoted(folder),
         writable=_quoted(f"-{folder}"),
         command=" ".join(map(_argument, command)),

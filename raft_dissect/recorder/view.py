@@ -19,7 +19,7 @@ from raft_dissect.recorder.members import members_file, members_of
 from raft_dissect.recorder.ring import Ring
 from raft_dissect.recorder.writer import RingWriter
 from raft_dissect.report.names import ServerNames
-from raft_dissect.util.units import SECOND_NS
+from raft_dissect.util.units import SECOND_NS, duration
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -36,6 +36,9 @@ if TYPE_CHECKING:
     from raft_dissect.recorder.incidents import ClosedBy
     from raft_dissect.recorder.manifest import FindingRecord
     from raft_dissect.values import MemberList
+
+_IDLE_NS = 120 * SECOND_NS
+"""Even a spare exchanges packets with the leader more often than this."""
 
 
 class Settings(NamedTuple):
@@ -86,7 +89,7 @@ class Recorder(View):
         """The repeats that have not been written to a manifest yet, by bundle."""
         self._incidents: Counter[str] = Counter()
         self._folded: Counter[str] = Counter()
-        self._polled_ns = 0
+        self._polled_ns = self._begun_ns = self._idle_ns = 0
         self.state = self._state()
         """An immutable value that is replaced once a second, so that another thread can read it."""
 
@@ -103,16 +106,19 @@ class Recorder(View):
         if abs(now_ns - self._polled_ns) < SECOND_NS:
             return
         self._polled_ns = now_ns
+        self._restore_evidence(now_ns)
         if self._open is not None and (closed_by := self._open[0].closes_by(now_ns)):
             self._close_incident(now_ns, closed_by)
         self._finisher.poll()
         self._save_repeats()
         if self._hook is not None:
             self._hook.poll()
+        self._check_traffic(now_ns)
         self.state = self._state()
 
     def finish(self, snapshot: LiveState) -> None:
         self._take_events(snapshot.now_ns)
+        self._restore_evidence(snapshot.now_ns)
         self._close_incident(snapshot.now_ns, "shutdown")
         is_overloaded = any(segment.extent.dropped for segment in self._ring.current_run()[-2:])
         self._ring.close()
@@ -136,26 +142,21 @@ class Recorder(View):
         if self._open is not None:
             if self._open[0].begin(finding, now_ns):
                 self._open[1].note(record)
-        elif (original := self._folding.bundle_of(signature, clock_ns)) is not None:
+        elif (original := self._folding.bundle_of(signature, clock_ns)) and self._bundles.exists(original):
             self._repeats[original] += 1
             self._folded[finding.kind] += 1
             self._log(f"repeat of incident {original}: {record['text']}")
         else:
             self._incidents[finding.kind] += 1
-            if (evidence := self._begin_evidence(record, since_ns, clock_ns)) is not None:
+            if (evidence := self._begin_evidence(self._manifest(record, clock_ns), since_ns, clock_ns)) is not None:
                 self._open = Incident(now_ns), evidence
                 self._open[0].begin(finding, now_ns)
         if self._open is not None:
             self._folding.remember(signature, self._open[1].name, clock_ns)
 
-    def _begin_evidence(self, trigger: FindingRecord, since_ns: int, clock_ns: int) -> Evidence | None:
-        """Start recording a bundle. Return None if there is no room for one."""
-        self.source.flush()
-        settings, run = self._settings, self._ring.current_run()
-        if not run:
-            self._log(f"incident without a bundle (recording is paused): {trigger['text']}")
-            return None
-        manifest = Manifest(
+    def _manifest(self, trigger: FindingRecord, clock_ns: int) -> Manifest:
+        settings = self._settings
+        return Manifest(
             trigger=trigger,
             findings=[trigger],
             opened=time_text(clock_ns),
@@ -165,6 +166,14 @@ class Recorder(View):
             layout=settings.layout,
             names=dict(settings.names),
         )
+
+    def _begin_evidence(self, manifest: Manifest, since_ns: int, clock_ns: int) -> Evidence | None:
+        """Start recording a bundle. Return None if there is no room for one."""
+        self.source.prepare_bundle(clock_ns)
+        trigger, run = manifest.trigger, self._ring.current_run()
+        if not run:
+            self._log(f"incident without a bundle (recording is paused): {trigger['text']}")
+            return None
         try:
             self._ring.make_room(room_needed(run))  # on a small disk, the ring has taken all the space
             evidence = Evidence(self._bundles, manifest, since_ns, self._budget.capture)
@@ -175,6 +184,25 @@ class Recorder(View):
         self._log(f"incident {evidence.name}: {trigger['text']}")
         self.source.follower = evidence.add
         return evidence
+
+    def _restore_evidence(self, now_ns: int) -> None:
+        """If the open incident's capture was removed or changed, start its bundle again from the ring."""
+        if self._open is None or self._open[1].is_intact():
+            return
+        (incident, lost), self._open, self.source.follower = self._open, None, None
+        lost.discard()
+        self._log(f"warning: the capture of incident {lost.name} was removed or changed; saving it again")
+        lost.manifest.truncated = False
+        if (evidence := self._begin_evidence(lost.manifest, lost.time_ns, self._clock_ns(now_ns))) is not None:
+            self._open = incident, evidence
+
+    def _check_traffic(self, now_ns: int) -> None:
+        """Measure how long no packet has been stored, and report it if that is because none arrives."""
+        clock_ns, was_idle = self._clock_ns(now_ns), self._idle_ns >= _IDLE_NS
+        self._begun_ns = self._begun_ns or clock_ns
+        self._idle_ns = max(clock_ns - (self.source.stored_ns or self._begun_ns), 0)
+        if self.source.is_writing and not was_idle and self._idle_ns >= _IDLE_NS:
+            self._log(f"warning: no packet has been recorded for {duration(_IDLE_NS / SECOND_NS)}; check the server")
 
     def _close_incident(self, now_ns: int, closed_by: ClosedBy) -> None:
         if self._open is not None:
@@ -200,6 +228,7 @@ class Recorder(View):
             ring_bytes=self._ring.size,
             ring_seconds=self._ring.span_ns / SECOND_NS,
             is_writing=self.source.is_writing,
+            idle_seconds=self._idle_ns / SECOND_NS,
         )
 
 

@@ -35,6 +35,7 @@ def recorded(tmp_path_factory: pytest.TempPathFactory) -> Path:
         ("unit --on-incident true --user root", "never runs as root"),
         ("unit --tls-keys keys", "--process"),
         ("unit --for 5", "do not apply to a service"),
+        ("unit --process 1", "do not apply to a service"),
         ("list --anonymize", "--anonymize requires `record dump`"),
         ("dump --output ring.pcap", "must end in .pcapng"),
     ],
@@ -111,4 +112,3 @@ def test_the_unit_records_with_the_given_options() -> None:
     assert ' "--on-incident=/bin/mail -s \'a \\"b\\"\'" --content' in start
     assert all(word in start for word in ("--keep=3600s", "--metrics=127.0.0.1:9100"))
     assert 'ReadWritePaths="-/srv/100%% $raft"' in unit
-    assert 'chown -fhR raft-dissect "/srv/100%% $$raft/ring" ' in unit

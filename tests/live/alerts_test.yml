@@ -43,3 +43,20 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, cluster: "1"}
             exp_annotations: {summary: The capture does not show whether cluster 1 has a leader}
+
+  - name: a recorder alerts if its disk is full, or if no packet arrives
+    interval: 5s
+    input_series:
+      - {series: 'raft_dissect_ring_writing{instance="full"}', values: 0x20}
+      - {series: 'raft_dissect_ring_writing{instance="idle"}', values: 1x20}
+      - {series: 'raft_dissect_ring_idle_seconds{instance="idle"}', values: 121+5x20}
+      - {series: 'raft_dissect_ring_writing{instance="fine"}', values: 1x20}
+      - {series: 'raft_dissect_ring_idle_seconds{instance="fine"}', values: 30x20}
+    alert_rule_test:
+      - eval_time: 70s
+        alertname: NothingRecorded
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: full}
+            exp_annotations: {summary: raft-dissect record stores no packets}
+          - exp_labels: {severity: warning, instance: idle}
+            exp_annotations: {summary: raft-dissect record stores no packets}

@@ -39,11 +39,11 @@ from pathlib import Path
 from raft_dissect.commands import record_service
 record_service.import_all(record_service._IMPORTED_LATER)
 before = set(sys.modules)
-from raft_dissect.recorder import bundles, manifest, members, reports
+from raft_dissect.recorder import bundles, members, reports
 bundle = Path(sys.argv[1])
 bundles.remove_reports(bundle)
 (bundle / "members.json").write_bytes(members.members_file([members.Member("10.0.0.1:9001", "voter", 1)]))
-reports.finish_bundle(bundle, manifest.read_manifest(bundle), 1 << 30, timezone.utc)
+reports.finish_bundle(bundle, 1 << 30, timezone.utc)
 sys.exit(", ".join(sorted(set(sys.modules) - before)) or 0)
 """
 

@@ -33,7 +33,7 @@ def main() -> int:
         bounds = ",".join(["-all", *(f"+{name.removeprefix('CAP_').lower()}" for name in CAPABILITIES)])
         command = [*seeing_only(cluster.servers[1].pid), "setpriv", "--no-new-privs", f"--bounding-set={bounds}"]
         command += [*recorder.PROGRAM, "record", "--dir", folder, "--for", "3"]
-        subprocess.run(["install", "-d", "-m", "0700", "-o", "nobody", folder], check=True)
+        subprocess.run(["install", "-d", "-m", "0755", "-o", "daemon", folder], check=True)  # another program's
         log = subprocess.run(command, capture_output=True, text=True, check=False).stderr
         assert "reading its process and its packets" in log, log
         print(f"with the unit's capabilities it recorded {recorder.dumped_packets(Path(folder))} packets")
