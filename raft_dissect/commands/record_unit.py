@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import raft_dissect
+from raft_dissect.capture.source import is_pipe
 from raft_dissect.commands.exits import FINE, complain, usage
 from raft_dissect.recorder.directory import Directory
 from raft_dissect.recorder.unit import USER, unit_text
@@ -30,6 +31,8 @@ def print_unit(options: argparse.Namespace) -> int:
     """Print the unit. Obstacles are only warnings, because the unit may be meant for another host."""
     if options.pid is not None or options.seconds is not None or any(map(str.isdecimal, options.process or ())):
         usage("a PID and --for do not apply to a service; select the server with --port or --process NAME")
+    if options.members and (is_pipe(options.members) or options.members.startswith(("/dev/", "/proc/"))):
+        usage("--members: the service reads it at every start, so it must be a regular file")
     folder, user = os.path.abspath(options.dir), options.user or USER
     program = Path(sys.argv[0] if is_zipapp() else raft_dissect.__path__[0]).absolute()
     start = [str(program)] if is_zipapp() else ["-m", "raft_dissect"]
@@ -109,9 +112,8 @@ def _program_obstacles(options: argparse.Namespace, program: Path, user: str) ->
 def _option_obstacles(options: argparse.Namespace, user: str) -> Iterator[str]:
     if user != USER and _account(user) is None:
         yield f"there is no user {user}"
-    members = options.members
-    if members is not None and (not os.path.isfile(members) or members.startswith(("/dev/", "/proc/"))):
-        yield f"--members: the service needs a regular file, which {members} is not"
+    if options.members is not None and not os.path.isfile(options.members):
+        yield f"--members: {options.members} is not a file"
     if options.on_incident:
         hook, *arguments = _absolute(options.on_incident)
         if shutil.which(hook) is None:

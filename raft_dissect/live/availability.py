@@ -8,17 +8,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.util.units import SECOND_NS
-
 if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.results.condition import Condition
 
-_ELECTION_NS = 6 * SECOND_NS
-"""dqlite's longest election timeout. By then, a voter that has not heard from its leader has given it up."""
-_RETIRED_NS = 60 * SECOND_NS
-"""A server that has lost its leader this long ago without any sign of a fault was demoted to a spare."""
+_RETIRED_ELECTIONS = 8
+"""A server that lost its leader this many election timeouts ago, without any sign of a fault, has become a spare."""
 _BLIND_CAUSES = ("unseen_leader", "unreadable", "dropped")
 """The causes of `LeaderUnknown` that mean that the server may be receiving heartbeats that the capture lacks."""
 
@@ -88,19 +84,19 @@ class AvailabilityTracker:
             self._restart_wait(now_ns)
             return None
         self._is_disturbed = self._is_disturbed or self._shows_fault(facts, condition)
-        waited_ns = now_ns - self._waiting_since_ns
-        if self._is_disturbed and (waited_ns >= _ELECTION_NS or self.present.has_leader is False):
+        waited_ns, timeout_ns = now_ns - self._waiting_since_ns, facts.timing.campaign_ns
+        if self._is_disturbed and (waited_ns >= timeout_ns or self.present.has_leader is False):
             return False
-        if waited_ns >= _RETIRED_NS:
+        if waited_ns >= _RETIRED_ELECTIONS * timeout_ns:
             self._leader = None
-        return self.present.has_leader if waited_ns < 2 * _ELECTION_NS else None
+        return self.present.has_leader if waited_ns < 2 * timeout_ns else None
 
     def _restart_wait(self, now_ns: int) -> None:
         self._waiting_since_ns, self._is_disturbed = now_ns, False
 
     def _shows_fault(self, facts: ClusterFacts, condition: Condition) -> bool:
         """Whether the leader's silence is a fault. A leader also sends nothing to a healthy spare."""
-        if _has_election(facts, self._waiting_since_ns - _ELECTION_NS):
+        if _has_election(facts, self._waiting_since_ns - facts.timing.campaign_ns):
             return True
         failed = {absence.server for absence in condition.absences}
         failed |= {failure.receiver for failure in facts.unreached if failure.last.time_ns >= self._waiting_since_ns}
@@ -119,7 +115,7 @@ class AvailabilityTracker:
 def _is_blind(facts: ClusterFacts, now_ns: int) -> bool:
     """Whether the capture may lack the heartbeats. A server that keeps requesting votes receives none."""
     is_incomplete = bool(facts.leader_unknown) and facts.leader_unknown[-1].cause in _BLIND_CAUSES
-    return is_incomplete and not _has_election(facts, now_ns - 2 * _ELECTION_NS)
+    return is_incomplete and not _has_election(facts, now_ns - facts.timing.election_ns)
 
 
 def _has_election(facts: ClusterFacts, since_ns: int) -> bool:

@@ -36,6 +36,7 @@ def recorded(tmp_path_factory: pytest.TempPathFactory) -> Path:
         ("unit --tls-keys keys", "--process"),
         ("unit --for 5", "do not apply to a service"),
         ("unit --process 1", "do not apply to a service"),
+        ("unit --members /dev/stdin", "must be a regular file"),
         ("list --anonymize", "--anonymize requires `record dump`"),
         ("dump --output ring.pcap", "must end in .pcapng"),
     ],

@@ -17,6 +17,7 @@ from raft_dissect.dissection import Dissection
 from raft_dissect.live.loop import Loop
 from raft_dissect.live.metrics import MetricsView, known
 from tests.support.drive.scrapes import ANYWHERE, Scrape, Scraper
+from tests.support.effort import thorough
 from tests.support.paths import ROOT, SITUATIONS, TEST_DATA
 
 if TYPE_CHECKING:
@@ -55,7 +56,7 @@ def values(file: str | Path, name: str, since: int = 0) -> list[float | None]:
         ("outages/hung.whole.pcapng.xz", 25),
         ("outages/isolated.whole.pcapng.xz", 25),
         ("outages/killed.late.pcapng.xz", 10),
-        ("outages/unplugged.late.pcapng.xz", 30),  # the follower next tries to reach its peers after 21 s
+        pytest.param("outages/unplugged.late.pcapng.xz", 30, marks=thorough),  # its first attempt comes after 21 s
         ("drills/0104-go-tls-3-drop-leader/at1.process+wire.late.pcapng.gz", 15),
         ("drills/0136-lxd-3-unplug-follower/at2.process+wire.whole.pcapng.gz", 25),
         ("drills/0815-go-tls-4-unplug-followers/at1.process.whole.pcapng.gz", 30),

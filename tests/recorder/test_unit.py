@@ -108,7 +108,7 @@ def test_the_service_works_from_any_working_directory(
         ("--dir {home}/hook", "is not a directory"),
         ("--on-incident {home}/hook", "--on-incident: user raft-dissect cannot access"),
         ("--on-incident no-such-program", "is not a program"),
-        ("--members /dev/stdin", "needs a regular file"),
+        ("--members no-such.yaml", "is not a file"),
         ("--user no-such-user", "there is no user"),
         ("--metrics :9290", "must read {home}/raft_dissect, but cannot access"),
     ],

@@ -22,6 +22,7 @@ from raft_dissect.capture.processes.finding import (
     socket_address,
 )
 from raft_dissect.capture.processes.program import Kind
+from raft_dissect.util.bounded import put
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -128,9 +129,7 @@ class Succession:
 
     def _reject(self, pid: int) -> None:
         del self._candidates[pid]
-        self._ignored[pid] = time.monotonic_ns() if self._program.unfollow(pid) else math.inf
-        if len(self._ignored) > _MAX_IGNORED:
-            del self._ignored[next(iter(self._ignored))]
+        put(self._ignored, pid, time.monotonic_ns() if self._program.unfollow(pid) else math.inf, _MAX_IGNORED)
 
     def _adopt(self) -> list[SocketEvent]:
         """If the server has exited and its successor is known, follow that process and return its events so far."""
