@@ -28,7 +28,8 @@ def analyze_directories(paths: Sequence[str | os.PathLike[str]], library: Librar
     if library is not None and library not in LIBRARIES:
         raise ValueError(f"library must be one of {', '.join(LIBRARIES)}")
     names = dict.fromkeys([os.fspath(path) for path in paths] or _local_directories())
-    directories = {directory.path: directory for name in names for directory in read_directories(name)}
+    found = (directory for name in names for directory in read_directories(name))
+    directories = {os.path.normpath(directory.path): directory for directory in found}
     assessments = [Assessment(directory, library) for directory in directories.values()]
     # The products on one host are separate clusters.
     comparison = compare(assessments) if paths or len(assessments) == 1 else Comparison()

@@ -53,7 +53,7 @@ def _limitations(assessment: Assessment) -> Iterator[DiskFinding]:
     if assessment.directory.is_in_use:
         yield DiskFinding(
             "server_running",
-            "A server is using this directory, so damage cannot be told from unfinished writes.",
+            "A server is using this directory, so unfinished writes could be mistaken for damage.",
             "For a verdict, or to choose a survivor, stop the server and run this command again.",
         )
     for name, reason in assessment.unreadable.items():
@@ -119,9 +119,18 @@ def _repair_advice(assessment: Assessment, culprit: str) -> str:
         steps += f" This loses {_lost(loss)} after index {plan.log.last_index:,}, which may have been committed."
     else:
         steps += f" The log then still ends at index {plan.log.last_index:,}."
+    steps += _reverted_configuration(assessment, plan.log)
     if set(plan.files) & set(METADATA_FILES):
         steps += " The server may forget its latest term and vote, and vote twice in one term."
     return _rejoin_or(assessment, steps)
+
+
+def _reverted_configuration(assessment: Assessment, log: Log) -> str:
+    """A sentence to append if a membership change is among the lost entries; otherwise empty."""
+    remaining = log.configuration()
+    if remaining is None or remaining.members == assessment.stored.members:
+        return ""
+    return f" The configuration reverts to that of index {remaining.log_index:,}, which has other members or roles."
 
 
 def _all_files(names: Sequence[str]) -> str:
@@ -142,6 +151,7 @@ def _dropped_entries(assessment: Assessment, log: Log) -> Iterator[DiskFinding]:
         text += " The entries of the later open segments then get wrong indexes, which can corrupt the database."
     else:
         text += f" The log then ends at index {log.last_index:,}."
+    text += _reverted_configuration(assessment, log)
     if assessment.start.set_aside:
         text += " The server keeps the files as corrupt-*."
     elif culprit.is_open and culprit.damage and loss.entries == 1:

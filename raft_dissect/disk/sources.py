@@ -43,6 +43,7 @@ _MAX_SEARCHED_FOLDERS = 20_000
 _MAX_RETAINED_BYTES = 40 << 20
 _FILE_OVERHEAD_BYTES = 1000
 _MAX_TAR_HEADER_BYTES = 1 << 20
+_MAX_TAR_PADDING_BYTES = 16 << 20
 _READ_ATTEMPTS = 3
 _EXPECTED = "expected a Raft data directory (it contains metadata1), a folder above it, or a tar archive of either"
 
@@ -319,7 +320,8 @@ class _TarStream:
         """Require the end-of-archive marker, and read on to the checksum of the compressed data."""
         if not self._ended_with_zeros:
             raise tarfile.ReadError
-        while piece := self._take(CHUNK_BYTES):
+        limit = self._position + _MAX_TAR_PADDING_BYTES
+        while self._position < limit and (piece := self._take(CHUNK_BYTES)):
             if piece != bytes(len(piece)):  # the marker was a zeroed header
                 raise tarfile.ReadError
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.disk.results import KINDS
+from raft_dissect.disk.small_files import UNCLUSTERED
 from raft_dissect.report import SCHEMA
 from raft_dissect.report.server_ids import with_id_strings
 from raft_dissect.report.text.terminal import SEVERITY_COLOURS, table, wrapped
@@ -155,7 +156,8 @@ def _members(directory: DirectoryReport, width: int | None) -> Iterator[str]:
     column = max((len(member.address) for member in shown), default=0)
     for member in shown:
         own = " (this server)" if directory.server and directory.server.id == member.id else ""
-        yield from wrapped(f"{member.address:<{min(column, 48)}} {member.role:<7} id {member.id}{own}", width, _INDENT)
+        address = "not clustered:" if member.address == UNCLUSTERED.address else member.address
+        yield from wrapped(f"{address:<{min(column, 48)}} {member.role:<7} id {member.id}{own}", width, _INDENT)
     if len(directory.members) > len(shown):
         yield f"{_INDENT}and {len(directory.members) - len(shown):,} more; --json lists all"
 

@@ -114,13 +114,14 @@ def test_huge_headers_and_files_need_little_memory(tmp_path):
     entry.type, entry.size = tarfile.GNUTYPE_LONGNAME, 1 << 30
     write(tmp_path, {"huge.tar": entry.tobuf(tarfile.GNU_FORMAT)})
     os.truncate(tmp_path / "huge.tar", 1 << 30)
+    os.truncate(write(tmp_path, {"zeros": b""}) / "zeros", 1 << 40)
     data = write(tmp_path / "data", member() | snapshot(1, 4, 1, 2, 3))
     for file in data.iterdir():
         os.truncate(file, 1 << 36)
     tracemalloc.start()
     try:
-        codes = [run("disk", str(path)).code for path in (tmp_path / "huge.tar", data)]
-        assert (codes, tracemalloc.get_traced_memory()[1] < 30e6) == ([3, 12], True)
+        codes = [run("disk", str(path)).code for path in (tmp_path / "huge.tar", tmp_path / "zeros", data)]
+        assert (codes, tracemalloc.get_traced_memory()[1] < 30e6) == ([3, 3, 12], True)
     finally:
         tracemalloc.stop()
 

@@ -157,3 +157,9 @@ def test_after_any_repair_the_server_starts_with_a_prefix_of_its_log(tmp_path):
             assert (after.will_start, after.last_index) == (True, found.repair.last_index)
             assert after.last_index + found.repair.lost_entries <= 23
     assert repairs > 30
+
+
+def test_a_lost_membership_change_is_pointed_out(tmp_path):
+    found = read(tmp_path, member() | damaged(opened(1, [*commands(1, 1), change(1, 1, 2)]), 8 + 35))
+    assert len(found.members) == 3
+    assert "configuration reverts to that of index 1" in found.findings[0].text

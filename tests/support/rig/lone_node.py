@@ -40,7 +40,7 @@ def _command(folder: Path, libraries: str, *options: str) -> list[str]:
 def running(folder: Path, snapshots: int, libraries: str = "") -> Iterator[Server]:
     """Run the server on `folder/data`, with a snapshot after so many entries, and kill it at the end."""
     server = Server(_command(folder, libraries, "-snapshots", str(snapshots)), folder)
-    (folder / "data").mkdir(exist_ok=True)
+    (folder / "data").mkdir(parents=True, exist_ok=True)
     try:
         server.start()
         yield server
