@@ -59,7 +59,11 @@ _KINDS = (
     _kind(rb"\r\n\r\r\r\n", "a pcapng capture damaged by a transfer in text mode", _AGAIN),
     _kind(rb"PK\x03\x04", "a ZIP archive", "unpack it, and pass the captures inside: unzip {old}"),
     _kind(rb"7z\xbc\xaf\x27\x1c", "a 7-Zip archive", "unpack it, and pass the captures inside: 7z x {old}"),
-    _kind(rb".{%d}ustar" % _TAR_MAGIC_AT, "a tar archive", "unpack it, and pass the captures inside: tar xf {old}"),
+    _kind(
+        rb".{%d}ustar" % _TAR_MAGIC_AT,
+        "a tar archive",
+        "pass a data directory's archive to `raft-dissect disk`, or unpack the captures inside: tar xf {old}",
+    ),
     _kind(rb"\x1f\x9d", "compressed by compress", "unpack it: uncompress {old}"),
     _kind(rb"\xff\xfe|\xfe\xff", _BY_POWERSHELL, None),
     _kind(

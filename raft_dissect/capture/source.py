@@ -284,7 +284,7 @@ def _reason(error: OSError) -> str:
     if isinstance(error, PermissionError):
         return "no permission to read it; change its mode or read it as the user who owns it"
     if isinstance(error, IsADirectoryError):
-        return "it is a directory; give the capture files in it"
+        return "it is a directory; give the capture files in it, or use `raft-dissect disk` for a data directory"
     return f"it cannot be read: {error.strerror or error}"
 
 
