@@ -121,15 +121,26 @@ def _is_same_cluster(one: _Candidate, other: _Candidate, overlap: _Overlap) -> b
         {(member.id or 0, member.address) for found in log.configurations() for member in found.members}
         for log in (one.log, other.log)
     )
-    shared_ids = {id_ for id_, _ in ours} & {id_ for id_, _ in theirs}
-    if any(id_ >= _MIN_RANDOM_ID and id_ != BOOTSTRAP_ID for id_ in shared_ids):
+    our_ids, their_ids = (
+        {id_ for id_, _ in known if id_ >= _MIN_RANDOM_ID} - {BOOTSTRAP_ID} for known in (ours, theirs)
+    )
+    if our_ids & their_ids:
         return True
     if overlap.is_conflict and not _follows_recovery(overlap.difference, one, other):
         return False
+    if _was_recreated(one.log, other.log) or _was_recreated(other.log, one.log):
+        return False
     if any(address != UNCLUSTERED.address for _, address in ours & theirs):
-        return True
+        # A recreated go-dqlite cluster shares its first server with the old one, but no other.
+        return True if overlap.has_equal_entries or not (our_ids or their_ids) else None
     # Unrelated servers of one product can start with equal entries, and a recovery can change every address.
     return None if overlap.has_equal_entries or one.recovery_index or other.recovery_index else False
+
+
+def _was_recreated(log: Log, other: Log) -> bool:
+    """Whether a log still has its first configuration, although it has passed a committed change in the other log."""
+    first, committed = log.configuration(), other.snapshot.meta.configuration_index if other.snapshot else 0
+    return first is not None and first.log_index == 1 and 1 < committed <= min(log.last_index, other.snapshot_index)
 
 
 def _follows_recovery(index: int | None, *candidates: _Candidate) -> bool:

@@ -74,7 +74,9 @@ def disk_text(report: DiskReport, style: Style, width: int | None) -> Iterator[s
 
 def _comparison(report: DiskReport, style: Style, width: int | None) -> Iterator[str]:
     newest = ", ".join(report.newest) + (" (equal)" if len(report.newest) > 1 else "")
-    cluster = {True: " All logs belong to one cluster.", False: "", None: ""}[report.same_cluster]
+    cluster = " All logs belong to one cluster." if report.same_cluster else ""
+    if report.newest and report.same_cluster is None:
+        cluster = " It is unknown whether the logs belong to one cluster."
     for line in wrapped(f"Newest log: {newest or 'not determined'}.{cluster}", width, ""):
         yield style.paint(line, "bold")
     rows = [

@@ -89,3 +89,11 @@ def test_a_removed_segment_shows_in_the_comparison(tmp_path):
     base = build.metadata(1) | closed(1, [change(1, *ids)]) | opened(1, commands(1, 2, b"12345678"))
     newest, kinds, report = compare(tmp_path, a=base, b=base | closed(2, commands(1, 3)))
     assert (newest, kinds, report.same_cluster) == ([], ["logs_conflict"], True)
+
+
+def test_a_first_server_that_was_emptied_and_used_is_not_the_newest_member(tmp_path):
+    """The two logs have no index in common."""
+    first = 3297041220608546238
+    old = build.metadata(1) | snapshot(1, 100, first, 2**40, 2**41, configuration_index=7)
+    newest, kinds, _ = compare(tmp_path, old=old, recreated=build.metadata(1) | snapshot(1, 5000, first))
+    assert (newest, kinds) == ([], ["different_clusters"])

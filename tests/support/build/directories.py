@@ -88,10 +88,10 @@ def metadata(term: int, version: int = 1) -> dict[str, bytes]:
 
 
 def snapshot(
-    term: int, index: int, *ids: int, compressed: bool = True, content: bytes = bytes(512)
+    term: int, index: int, *ids: int, compressed: bool = True, content: bytes = bytes(512), configuration_index: int = 1
 ) -> dict[str, bytes]:
     data, configuration = encode_snapshot([Database("db", content, b"")]), voters(*ids)
-    checked = struct.pack("<QQ", 1, len(configuration)) + configuration
+    checked = struct.pack("<QQ", configuration_index, len(configuration)) + configuration
     stem = f"snapshot-{term}-{index}-{index}000"
     return {
         stem: lz4.frame.compress(data, content_checksum=True) if compressed else data,
