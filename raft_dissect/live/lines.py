@@ -11,7 +11,7 @@ from raft_dissect.events.kinds import KINDS, LIVE_KINDS
 from raft_dissect.live.view import LiveState, View
 from raft_dissect.report.audit.records import AuditRecords
 from raft_dissect.report.audit.text import FindingText
-from raft_dissect.report.audit.words import level
+from raft_dissect.report.audit.words import inactionable_defect, level
 from raft_dissect.report.events.records import EventRecords
 from raft_dissect.report.events.text import EventText
 from raft_dissect.report.health import health_lines, health_record
@@ -92,6 +92,7 @@ class TextLines(LiveLines):
         self._given = given
         self._width = width
         self._has_hinted_tls = False
+        self._noted_defects: set[str] = set()
 
     def happened(self, events: Sequence[ClusterEvent]) -> None:
         self._findings.clusters(max(event.cluster for event in events) + 1)
@@ -99,7 +100,12 @@ class TextLines(LiveLines):
 
     def found(self, finding: AuditFinding) -> None:
         about = finding.rule.id, finding.cluster
-        if level(finding) not in _JSON_ONLY_LEVELS and self._events.folding.should_show(
+        if defect := inactionable_defect(finding):
+            if defect.id not in self._noted_defects:
+                self._noted_defects.add(defect.id)
+                text = f"note: known defect of the Raft library ({finding.rule.id}): {defect.title}"
+                self._print(self._events.timed(finding.place.time_ns, text, "note"))
+        elif level(finding) not in _JSON_ONLY_LEVELS and self._events.folding.should_show(
             "finding", finding.place, *about
         ):
             self._print(self._findings.one(finding))

@@ -21,7 +21,7 @@ from tests.support.build.transformations import by_time, numbered
 from tests.support.drive.audits import of_file
 from tests.support.drive.events import events
 from tests.support.effort import EVERY
-from tests.support.paths import PCAPS
+from tests.support.paths import PCAPS, TEST_DATA
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -120,3 +120,13 @@ def test_the_tls_port_is_reported_while_its_connections_are_open(capsys: pytest.
     assert "with 0 messages in 8.16 s. No Raft was found; port 9443 carries TLS" in summary
     assert "violation" not in summary
     assert not any(snapshot.tls_ports for snapshot in record("s4-64k-canon-0.18.1.pcap").snapshots)
+
+
+def test_a_library_defect_of_a_healthy_cluster_is_one_note(capsys: pytest.CaptureFixture[str]) -> None:
+    """A real go-dqlite cluster leaks pointers, which `audit` reports as a warning."""
+    path = TEST_DATA / "outages" / "isolated.whole.pcapng.xz"
+    recorded = Recorder()
+    Loop(Dissection(path, digest_data=True), [TextLines(Clock(), Style(), None), recorded]).run()
+    assert "warning" in {finding.severity for finding in recorded.findings if finding.rule.id == "ENC-07"}
+    (line,) = (line for line in capsys.readouterr().out.splitlines() if "ENC-07" in line)
+    assert "  note: known defect" in line

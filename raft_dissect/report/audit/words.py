@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from raft_dissect.audit import AuditFinding, Rule, Tally, Verdicts
+    from raft_dissect.audit.defects import Defect
     from raft_dissect.report.names import ServerNames
 
 Level = Literal["violation", "suspect", "warning", "note", "chat"]
@@ -43,6 +44,9 @@ GROUPS: dict[str, str] = {
 }
 """The name of each rule group, by id prefix."""
 
+_INACTIONABLE = ("B7", "B8", "B12", "B13", "B16", "B21", "B22", "B28")
+"""The defects whose warnings mean no lasting fault: the cluster is unaffected, or recovers by itself."""
+
 
 class Audited(NamedTuple):
     """The result of an audit, with a summary of its input."""
@@ -60,6 +64,16 @@ def with_names(audited: Audited, names: ServerNames) -> Audited:
     """Return the audit with server names instead of ids in its message texts. The id fields are unchanged."""
     findings = (finding._replace(message=names.shortened(finding.message)) for finding in audited.verdicts.findings)
     return audited._replace(verdicts=audited.verdicts._replace(findings=tuple(findings)))
+
+
+def inactionable_defect(finding: AuditFinding) -> Defect | None:
+    """Return the known defect behind a warning, if an operator can only wait for a new release of the library."""
+    if level(finding) != "warning":
+        return None
+    # Without a handshake the release is unknown, but a rule that is normally a note has no other explanation.
+    explaining = known_defects(finding.rule.id) if finding.rule.severity == "note" else ()
+    defects = (*(explanation.defect for explanation in finding.defects), *explaining)
+    return next((defect for defect in defects if defect.id in _INACTIONABLE), None)
 
 
 def level(finding: AuditFinding) -> Level:
