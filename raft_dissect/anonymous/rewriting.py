@@ -11,7 +11,8 @@ from raft_dissect.anonymous.pseudonyms import Pseudonyms, Seen
 from raft_dissect.anonymous.streams import Streams
 from raft_dissect.streams.fragments import Fragments
 from raft_dissect.streams.segments import Fragment, Segment, decode_segment, host_text
-from raft_dissect.values import CaptureProblem, Endpoint, Packet, ProcessEvent, TimePassed
+from raft_dissect.values import CaptureProblem, Endpoint, Member, Packet, ProcessEvent, TimePassed
+from raft_dissect.values.host import HostFacts, Probe, ServerProcess
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -95,6 +96,43 @@ def _process_event(event: ProcessEvent, names: Names) -> ProcessEvent:
         hosts=tuple(map(pseudonym, event.hosts)),
         peer=event.peer and Endpoint(pseudonym(event.peer.host), event.peer.port),
         error=event.error,
+        facts=event.facts and _host_facts(event.facts, names),
+    )
+
+
+def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
+    """Like `_process_event`. The members' names are dropped, and so is the name of a damaged file."""
+
+    def pseudonym(address: str) -> str:
+        return names.advertised(address.encode()).decode(errors="replace")
+
+    def member(old: Member) -> Member:
+        resolved = old.resolved and tuple(map(pseudonym, old.resolved))
+        return Member(pseudonym(old.address), old.role, old.id, resolved=resolved)
+
+    process = facts.process and ServerProcess(
+        started_ns=facts.process.started_ns,
+        is_listening=facts.process.is_listening,
+        is_paused=facts.process.is_paused,
+        peers=tuple(map(pseudonym, facts.process.peers)),
+        is_contacted=facts.process.is_contacted,
+        open_files=facts.process.open_files,
+        max_open_files=facts.process.max_open_files,
+        stalled_on=facts.process.stalled_on,
+    )
+    return HostFacts(
+        members=tuple(map(member, facts.members)),
+        configuration_index=facts.configuration_index,
+        own=facts.own and member(facts.own),
+        process=process,
+        term=facts.term,
+        has_address=facts.has_address,
+        is_bound_to_address=facts.is_bound_to_address,
+        free_bytes=facts.free_bytes,
+        is_read_only=facts.is_read_only,
+        is_damaged=facts.is_damaged,
+        probes=facts.probes
+        and tuple(Probe(pseudonym(old.address), old.outcome, old.not_before, old.not_after) for old in facts.probes),
     )
 
 

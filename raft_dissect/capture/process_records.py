@@ -9,9 +9,11 @@ from __future__ import annotations
 from ipaddress import ip_address
 from typing import cast, get_args
 
+from raft_dissect.capture.host_records import MAX_RECORD_BYTES, decode_facts, encode_facts
 from raft_dissect.values import ConnectError, Endpoint, Place, ProcessEvent, ProcessEventKind, TimePassed
 
 _RECORDING = "recording"
+_INSPECTED = b"inspected "
 _LARGEST_PORT = 65535
 
 
@@ -19,6 +21,9 @@ def encode_record(item: ProcessEvent | TimePassed) -> bytes:
     """Return the comment for an event, or for a marker showing that the recording was still running."""
     if isinstance(item, TimePassed):
         return _RECORDING.encode()
+    if item.facts is not None:
+        record = _INSPECTED + encode_facts(item.facts)
+        return record if len(record) <= MAX_RECORD_BYTES else _RECORDING.encode()
     fields = {"hosts": ",".join(item.hosts), "peer": item.peer, "error": item.error}
     return " ".join([item.kind, *(f"{key}={value}" for key, value in fields.items() if value)]).encode()
 
@@ -30,6 +35,8 @@ def decode_record(comment: bytes, place: Place) -> ProcessEvent | TimePassed:
     if kind not in get_args(ProcessEventKind):
         return TimePassed(place.time_ns)
     try:
+        if kind == "inspected":
+            return ProcessEvent("inspected", place, (), facts=decode_facts(comment.removeprefix(_INSPECTED)))
         hosts = tuple(_host(host) for host in fields.get("hosts", "").split(",") if host)
         peer, error = _failure(fields) if kind == "connect_failed" else (None, None)
     except ValueError:

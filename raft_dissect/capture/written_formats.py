@@ -119,6 +119,9 @@ class Pcapng(Format):
         self._drops: deque[CaptureProblem] = deque(maxlen=_MAX_DROPS)
         """The latest drop reports. Each file repeats those that overlap it in time, to be self-contained."""
         self._has_packets = False
+        self._inspected: ProcessEvent | None = None
+        """The latest inspection. Each later file repeats its member list."""
+        self._last_ns = 0
 
     def around(self, interface: int) -> int:
         return BLOCK_AROUND + MAX_OPTIONS * bool(self._capture.names[interface].process)
@@ -133,11 +136,17 @@ class Pcapng(Format):
         if link_type is None:
             return section
         self._interfaces = 1
-        return section + self._description(CapturedInterface(EVENTS_INTERFACE, 0), link_type)
+        section += self._description(CapturedInterface(EVENTS_INTERFACE, 0), link_type)
+        if self._inspected is not None:
+            section += process_event_block(self._inspected.shifted(self._last_ns - self._inspected.time_ns))
+        return section
 
     def process_record(self, item: ProcessEvent | TimePassed) -> bytes:
         if self._capture.process_link_type is None:
             return b""
+        self._last_ns = item.time_ns
+        if isinstance(item, ProcessEvent) and item.facts is not None:
+            self._inspected = item._replace(facts=item.facts.lasting())
         return process_event_block(item)
 
     def drop_record(self, problem: CaptureProblem) -> bytes:
@@ -163,6 +172,7 @@ class Pcapng(Format):
             self._has_packets = True
             description += b"".join(drop_block(drop) for drop in self._drops if interval(drop)[1] >= columns.times[row])
         packets, next_row = enhanced_packets(columns, row, end, block.buffer, ids)
+        self._last_ns = columns.times[next_row - 1]
         return description + packets, next_row
 
     def end(self, time_ns: int) -> bytes:

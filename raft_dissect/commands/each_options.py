@@ -36,7 +36,7 @@ def wants_each(options: argparse.Namespace, excluded: Iterable[str]) -> bool:
             usage("--csv, --jobs and --scheduler require --each")
         return False
     for name in ("--follow", *excluded):
-        if getattr(options, "seconds" if name == "--for" else name.removeprefix("--")):
+        if getattr(options, "seconds" if name == "--for" else name.removeprefix("--").replace("-", "_")):
             usage(f"--each cannot be combined with {name}")
     if options.csv and options.json:
         usage("--csv cannot be combined with --json")

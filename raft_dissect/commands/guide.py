@@ -25,6 +25,7 @@ EXAMPLES: dict[str, dict[str, str]] = {
     },
     "health": {
         "check the cluster on one of its servers": "sudo raft-dissect health",
+        "also connect to the other members": "sudo raft-dissect health --probe",
         "after a restart, wait up to two minutes until the cluster is healthy": "sudo raft-dissect health --wait 120",
         "check a capture": "raft-dissect health --json raft.pcap",
     },
@@ -107,7 +108,7 @@ EXIT_CODES: dict[str, dict[int, str]] = {
         0: "healthy",
         4: _NO_PERMISSION,
         10: "degraded: a server is missing or lagging, or a fault is ongoing",
-        11: "no leader",
+        11: "no leader; with --local, also a server that is not running",
         12: "unknown: the capture does not show the state",
     },
     "live": _USAGE_OR_BUG | {3: "no such interface or process, or cannot write the capture", 4: _NO_PERMISSION},

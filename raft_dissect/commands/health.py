@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 import time
+from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.commands.arguments import add_command, add_json
 from raft_dissect.commands.capturing import (
     add_sources,
-    detect,
     import_all,
     open_key_log,
     open_source,
@@ -17,20 +17,27 @@ from raft_dissect.commands.capturing import (
     warn_of_silence,
 )
 from raft_dissect.commands.each_options import add_each, wants_each
-from raft_dissect.commands.exits import HEALTH, ignore_broken_pipe, usage
+from raft_dissect.commands.exits import HEALTH, complain, ignore_broken_pipe, usage
 from raft_dissect.commands.members import load_members
-from raft_dissect.commands.referral import leader_to_ask, referred_to_leader
+from raft_dissect.commands.referral import referred_to_leader, sees_all_it_can, with_probe_hint
 
 if TYPE_CHECKING:
     import argparse
+    from collections.abc import Sequence
 
+    from raft_dissect.capture.capturing import Capturing
     from raft_dissect.capture.detection import Sources
     from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.commands.arguments import Commands
+    from raft_dissect.commands.local_member import LocalMember
     from raft_dissect.dissection import Dissection
+    from raft_dissect.live.recording import Recording
     from raft_dissect.report import Report
+    from raft_dissect.report.names import ServerNames
     from raft_dissect.report.times import Clock
     from raft_dissect.results.condition import Condition
+    from raft_dissect.values import MemberList
+    from raft_dissect.values.host import HostFacts
 
 _EPILOG = """\
 Without FILE, -i or --process, the local server is detected. FILE is a pcap or pcapng file. IFACE is an interface
@@ -43,14 +50,21 @@ _MAX_SECONDS = 12.0
 """Covers two dqlite election timeouts, and enough heartbeats to recognize their pattern in TLS traffic."""
 _DOUBT_SECONDS = 45.0
 """The maximum while writes look slow or fail. An idle LXD writes every 10 s, and four slow writes prove a fault."""
+_PROBING_SECONDS = 10.0
+"""The maximum with `--probe`. It covers a probe that times out twice, and leaves time to start within 15 s."""
 _WAIT_SECONDS = 300.0
+_OF_HOST = ("--local", "--probe", "--write", "--data-dir")
 _HISTORY_NS = 600_000_000_000
 """How much history `--wait` retains."""
 _IMPORTED_LATER = (
     "hashlib",
     "socket",
     "unicodedata",
+    "raft_dissect.capture.writer",
     "raft_dissect.clients.observed",
+    "raft_dissect.commands.run",
+    "raft_dissect.live.recording",
+    "raft_dissect.results.local",
     "raft_dissect.diagnosis.clients",
     "raft_dissect.diagnosis.clocks",
     "raft_dissect.dissection",
@@ -80,6 +94,10 @@ class _StopRule(NamedTuple):
     """The health states that end the capture once `least` seconds have elapsed."""
 
 
+_IDLE = _StopRule(0, _PROBING_SECONDS, _PROBING_SECONDS, ("healthy", "degraded", "no_leader", "unknown"))
+"""Without a running server, only the probes take time."""
+
+
 def add(commands: Commands) -> None:
     """Add the command and its options."""
     command = add_command(
@@ -100,6 +118,11 @@ def add(commands: Commands) -> None:
         metavar="N",
         help="expected number of servers that replicate the log, including the leader (default: 3)",
     )
+    command.add_argument(
+        "--local",
+        action="store_true",
+        help="judge only the member on this host: healthy if it leads, follows and keeps up, or is a running spare",
+    )
     add_each(command)
     watching = command.add_argument_group("live capture, instead of FILE")
     add_sources(watching)
@@ -111,17 +134,30 @@ def add(commands: Commands) -> None:
         metavar="SECONDS",
         help=f"wait up to SECONDS for the cluster to become healthy (default: {_WAIT_SECONDS:.0f})",
     )
+    watching.add_argument(
+        "--probe",
+        action="store_true",
+        help="also open a TLS connection to each member of the local server's configuration, or of --members",
+    )
+    watching.add_argument(
+        "--data-dir", metavar="DIR", help="the Raft directory of the member to check, even if it is not running"
+    )
+    watching.add_argument(
+        "--write", metavar="FILE", help="save the traffic and the facts about the host to this .pcapng file"
+    )
 
 
 def run(options: argparse.Namespace) -> int:
     """Run the command and return its exit code."""
-    if wants_each(options, ("--nagios", "--interface", "--process", "--pid", "--for", "--wait")):
+    if wants_each(options, ("--nagios", "--interface", "--process", "--pid", "--for", "--wait", *_OF_HOST)):
         from raft_dissect.commands.each import health_each
 
         return health_each(options)
     if options.files and options.interface is None and options.process is None and options.pid is None:
         if options.seconds or options.wait:
             usage("--for and --wait cannot be combined with FILE")
+        if options.probe or options.write or options.data_dir:
+            usage("--probe, --write and --data-dir cannot be combined with FILE")
         return _read(options)
     if options.files:
         usage("FILE cannot be combined with -i, --process or --pid")
@@ -129,7 +165,20 @@ def run(options: argparse.Namespace) -> int:
         usage("--follow and --via-tshark require FILE")
     if options.seconds and options.wait:
         usage("--for cannot be combined with --wait")
+    _check_host_options(options)
     return _capture(options)
+
+
+def _check_host_options(options: argparse.Namespace) -> None:
+    has_source = options.interface or options.process
+    if has_source and (options.local or options.data_dir):
+        usage("--local and --data-dir cannot be combined with -i or --process")
+    if has_source and options.probe and not options.members:
+        usage("with -i or --process, --probe requires --members")
+    if options.pid and options.data_dir:
+        usage("--pid cannot be combined with --data-dir")
+    if options.write is not None and not options.write.endswith(".pcapng"):
+        usage("the file of --write must end in .pcapng, because .pcap cannot hold the facts about the host")
 
 
 def _read(options: argparse.Namespace) -> int:
@@ -150,39 +199,93 @@ def _read(options: argparse.Namespace) -> int:
 
 
 def _capture(options: argparse.Namespace) -> int:
-    """Capture live traffic, and report the health."""
+    """Inspect the host, capture live traffic, and report the health."""
     from raft_dissect.capture.interfaces.privileges import drop_privileges
     from raft_dissect.capture.running_time import RunningTime
+    from raft_dissect.commands.local_member import LocalMember, find_member
     from raft_dissect.dissection import Dissection
     from raft_dissect.report.times import Clock
 
-    detected = detect(options)
+    deadline = time.monotonic() + (options.wait or 0)
+    local = find_member(options, deadline)
+    if local is None and options.local:
+        return _print_absent(options)
+    detected, stopped = local or LocalMember()
     members = load_members(options, detected.members if detected else None)
-    running = RunningTime()
-    with open_source(options, detected) as capture:
+    is_idle, running = local is None or stopped is not None, RunningTime()
+    with ExitStack() as stack:
+        capture, facts = _open(options, local, members, stack)
         key_log = open_key_log(options)
         import_all(_IMPORTED_LATER)
         drop_privileges(options.user, is_loaded=True)
+        recording = _recording(options, capture, stack)
         dissection = Dissection(
-            capture,
+            recording,
             ports=options.port,
             layout=options.layout,
             tls_keys=key_log,
             watch_sealed=True,
             time=running,
-            members=members,
+            members=None if facts is not None and facts.members else members,  # inspections keep it up to date
         )
-        report = _watch(dissection, _stop_rule(options), options, detected)
-        if not (options.quiet or report.clusters) and _conditions(report, options)[0].state == "unknown":
+        stop = _IDLE if is_idle else _stop_rule(options, deadline)
+        report = _watch(dissection, stop, options, detected)
+        is_unexplained = not (report.clusters or any(facts.hosts for facts in report.all_clusters))
+        if not options.quiet and is_unexplained and _conditions(report, options)[0].state == "unknown":
             warn_of_silence(capture)
+    for problem in (*recording.problems, *(_unprobed(dissection) if options.probe else ())):
+        complain(problem)
     return _print(report, options, Clock(options.tz, running.clock_ns), detected)
 
 
-def _stop_rule(options: argparse.Namespace) -> _StopRule:
+def _open(
+    options: argparse.Namespace, local: LocalMember | None, members: MemberList | None, stack: ExitStack
+) -> tuple[Capturing, HostFacts | None]:
+    """Start the inspection and the capture. Also return the first facts, if there are any."""
+    from raft_dissect.host.capture import IdleCapture, InspectedCapture
+    from raft_dissect.host.inspection import Target
+    from raft_dissect.host.watch import HostWatch
+
+    detected, stopped = local or (None, None)
+    if not (detected or stopped or options.probe):
+        return stack.enter_context(open_source(options, None)), None
+    target = Target(detected and detected.server, stopped, members.members if members and options.members else None)
+    watch = stack.enter_context(HostWatch(target, options.user, probes=options.probe))  # before any thread starts
+    is_idle = local is None or stopped is not None
+    capture = stack.enter_context(IdleCapture() if is_idle else open_source(options, detected))
+    facts = watch.wait(None) if is_idle else watch.wait()
+    return capture if facts is None else InspectedCapture(capture, facts, lambda: watch.wait(0)), facts
+
+
+def _unprobed(dissection: Dissection) -> list[str]:
+    """Return a message if `--probe` has left out members."""
+    facts = next((inspection.facts for inspection in reversed(dissection.inspections.values())), None)
+    if facts is None or not facts.members:
+        return ["nothing was probed, because the members are unknown; pass them with --members"]
+    if facts.probes is None:
+        return ["the probes did not finish in time"]
+    probed = {probe.address for probe in facts.probes}
+    left_out = [member.address for member in facts.members if member.address not in probed and member.resolved != ()]
+    return [f"no IP address could be probed for {', '.join(left_out)}"] if left_out else []
+
+
+def _recording(options: argparse.Namespace, capture: Capturing, stack: ExitStack) -> Recording:
+    from raft_dissect.capture.writer import CaptureWriter
+    from raft_dissect.live.recording import Recording
+
+    writer = None if options.write is None else CaptureWriter(options.write, capture)
+    return stack.enter_context(closing(Recording(capture, writer)))
+
+
+def _stop_rule(options: argparse.Namespace, deadline: float) -> _StopRule:
     if options.seconds:
         return _StopRule(options.seconds, options.seconds, options.seconds, ())
     if options.wait:
-        return _StopRule(min(_MIN_SECONDS, options.wait), options.wait, options.wait, ("healthy",))
+        least = min(_MIN_SECONDS, options.wait)
+        most = max(deadline - time.monotonic(), least)
+        return _StopRule(least, most, most, ("healthy",))
+    if options.probe:
+        return _StopRule(_MIN_SECONDS, _PROBING_SECONDS, _PROBING_SECONDS, ("healthy", "degraded", "no_leader"))
     in_doubt = _MAX_SECONDS if options.nagios else _DOUBT_SECONDS  # an agent kills a plugin that exceeds its timeout
     return _StopRule(_MIN_SECONDS, _MAX_SECONDS, in_doubt, ("healthy", "degraded", "no_leader"))
 
@@ -202,10 +305,13 @@ def _watch(dissection: Dissection, stop: _StopRule, options: argparse.Namespace,
         report = builder.report(dissection, tick_ns)
         found = _conditions(report, options)
         has_doubts = any(condition.has_doubts for condition in found)
-        if passed >= (stop.in_doubt if has_doubts else stop.most) or worst(found) in stop.states:
+        if passed >= (stop.in_doubt if has_doubts else stop.most):
             return report
-        if detected and not (options.seconds or options.wait or has_doubts) and leader_to_ask(report, found, detected):
-            return report  # a follower will not see the other followers, however long it waits
+        inspected = [inspection.facts for inspection in dissection.inspections.values()]
+        is_probing = options.probe and any(facts.members and facts.probes is None for facts in inspected)
+        is_final = not (options.seconds or options.wait or options.local or has_doubts)
+        if not is_probing and (worst(found) in stop.states or (is_final and sees_all_it_can(report, found, detected))):
+            return report
         builder.forget(tick_ns - _HISTORY_NS, dissection)
     return builder.report(dissection)
 
@@ -213,22 +319,51 @@ def _watch(dissection: Dissection, stop: _StopRule, options: argparse.Namespace,
 def _conditions(report: Report, options: argparse.Namespace) -> tuple[Condition, ...]:
     from raft_dissect.results.condition import conditions
 
-    return conditions(report, options.port or (), options.servers)
+    found = conditions(report, options.port or (), options.servers)
+    if options.local:
+        from raft_dissect.results.local import local_condition
+
+        return (local_condition(report, found),)
+    return found
 
 
 def _print(report: Report, options: argparse.Namespace, clock: Clock, detected: Sources | None = None) -> int:
     """Print the health of the clusters, and return the corresponding exit code."""
-    from raft_dissect.report.health import health_lines, health_record, worst
-    from raft_dissect.report.nagios import plugin_lines
     from raft_dissect.report.names import names_in
 
     found = _conditions(report, options)
-    if detected is not None:
+    if detected is not None and not options.local:
         found = referred_to_leader(report, found, detected)
-    lines = health_lines(found, clock, names_in(report.all_clusters, dict(options.name)))
+    if not (options.probe or options.local) and not options.files:
+        found = with_probe_hint(report, found)
+    return _print_conditions(found, options, clock, names_in(report.all_clusters, dict(options.name)))
+
+
+def _print_absent(options: argparse.Namespace) -> int:
+    """Report that the member which `--local` expects on this host is not running."""
+    from raft_dissect.report.names import ServerNames
+    from raft_dissect.report.times import Clock
+    from raft_dissect.results.condition import Condition
+
+    if options.write is not None:
+        complain(f"{options.write} was not written, because there is no server and no data directory")
+    step = "start it, or pass its data directory with --data-dir"
+    found = Condition("no_leader", None, next_step=step, statement="no Raft server is running on this host")
+    return _print_conditions((found,), options, Clock(options.tz), ServerNames())
+
+
+def _print_conditions(found: Sequence[Condition], options: argparse.Namespace, clock: Clock, names: ServerNames) -> int:
+    from raft_dissect.commands.run import screen
+    from raft_dissect.report.health import health_lines, health_record, member_table, worst
+    from raft_dissect.report.nagios import plugin_lines
+
+    lines, (style, width) = health_lines(found, clock, names), screen()
     with ignore_broken_pipe():
         if options.json:
-            print(json.dumps(health_record(found, clock)))
+            print(json.dumps(health_record(found, clock, names)))
+        elif options.nagios:
+            print("\n".join(plugin_lines(found, lines)))
         else:
-            print("\n".join(plugin_lines(found, lines) if options.nagios else lines))
+            for condition, line in zip(found, lines, strict=True):
+                print(line, *(() if width is None else member_table(condition, names, style, width)), sep="\n")
     return HEALTH[worst(found)]

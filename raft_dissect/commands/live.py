@@ -22,6 +22,7 @@ from raft_dissect.commands.capturing import (
     yield_to_servers,
 )
 from raft_dissect.commands.exits import DAMAGED, FINE, MISSING, complain, unavailable, usage
+from raft_dissect.commands.local_member import inspect_once, with_inspection
 from raft_dissect.commands.members import load_members
 from raft_dissect.commands.run import screen
 from raft_dissect.report.times import Clock
@@ -122,9 +123,11 @@ def run(options: argparse.Namespace) -> int:
         usage("--rotate-files requires --rotate-size or --rotate-seconds")
     detected = detect(options)
     members = load_members(options, detected.members if detected else None)  # read before root is dropped
+    facts = inspect_once(options, detected, members)
     try:
         with ExitStack() as stack:
             capture = stack.enter_context(open_source(options, detected, options.ring_size, clients=options.clients))
+            capture, members = with_inspection(capture, members, facts)
             if options.process or detected:
                 yield_to_servers()
             running = RunningTime()

@@ -209,7 +209,7 @@ class Run:
     def _report_empty_period(self) -> None:
         """Report the capture's time range if `--from` and `--to` selected no packet."""
         period = self._period
-        if period is None or period.first_ns is None or self.begin_ns:
+        if period is None or period.first_ns is None or self.begin_ns or self.dissection.inspections:
             return
         extent = f"starts at {self.clock.iso(period.first_ns)}"
         if not period.has_begun:

@@ -33,7 +33,7 @@ def diagnose(
     """Return the root causes in the clusters: ongoing ones first, then by severity, then chronologically.
 
     Findings about the capture itself come last. `estimated` are the clusters without readable Raft messages, and
-    `observed_by` has the observations of every cluster of both kinds. `clocks` are the clock offsets between the
+    `observed_by` has the observations of each one that has traffic. `clocks` are the clock offsets between the
     `files`, and `waited` holds the clients' slowest statements. `unreached`, `sealed` and `tls_ports` are ignored:
     `estimated` replaces them.
     """
@@ -43,7 +43,7 @@ def diagnose(
 
     found = []
     for number, facts in enumerate((*clusters, *estimated)):
-        observed = observed_by[number] if observed_by else None
+        observed = observed_by[number] if number < len(observed_by) else None
         found += [finding._replace(cluster=number) for finding in diagnose_cluster(facts, observed, waited)]
     found += clocks_differ(clocks, files, clusters)
     return tuple(sorted(found, key=rank))

@@ -9,6 +9,7 @@ from raft_dissect.diagnosis import (
     blocked,
     certificates,
     handshakes,
+    hosts,
     identity,
     knowledge,
     lagging,
@@ -83,6 +84,8 @@ class Kind(NamedTuple):
     """What `health` calls a fault of the subjects `writes` and `upgrade`."""
     remedy: Step | None = None
     """What `health` says about the first server, if that is more specific than the server's absence."""
+    is_direct: bool = False
+    """Whether the kind comes from a host or a probe. It then takes precedence over inferences about the same server."""
     hold_seconds: float = 3.0
     """How long a finding must persist to become an event. The next retransmission or vote request may change it."""
 
@@ -107,7 +110,26 @@ _CLIENTS_GIVE_UP = 20.0
 """A client that uses timeouts reconnects and resumes writing within this many seconds."""
 _IN_DOUBT_NS = 2_000_000_000
 """A dropped packet can make a response seem this much later than it was."""
+_UNREACHABLE_EFFECTS = (*_ABSENCES, "not_listening", "peers_down", *_ABSENCE_EFFECTS)
+
+
+def _direct(meaning: str, *topics: str, effects: tuple[str, ...] = ()) -> Kind:
+    return Kind(meaning, hosts.host_faults, effects, tracks_end=True, topics=topics, is_direct=True)
+
+
 KINDS: dict[str, Kind] = {
+    "not_running": _direct("the local server is not running", "logs", effects=_ABSENCE_EFFECTS),
+    "process_stalled": _direct("the local server is paused, or starved of CPU, memory or I/O", "starvation"),
+    "out_of_files": _direct("the local server has no free file descriptors", "open-files"),
+    "no_listener": _direct("the local server has no listening socket", "logs", effects=_UNREACHABLE_EFFECTS),
+    "address_missing": _direct("the host lacks its server's address", "addresses", effects=_UNREACHABLE_EFFECTS),
+    "name_unresolved": _direct("a member's DNS name does not resolve", "addresses"),
+    "storage_unwritable": _direct("the data directory's file system is full or read-only", "full-disk"),
+    "no_voters": _direct("the stored configuration has no voter", "quorum"),
+    "not_a_member": _direct("the local server was removed from the cluster", "membership", effects=_ABSENCE_EFFECTS),
+    "not_contacted": _direct("the peers run, but none connects to the local server", "addresses", "network"),
+    "probe_failed": _direct("a member does not respond to `health --probe`", "logs", "network"),
+    "certificate_invalid": _direct("a probed member's certificate is expired or not yet valid", "certificates"),
     "blocking_statement": Kind(
         "a long SQL statement kept the leader from sending heartbeats (cowsql, and dqlite before v1.18.3)",
         None,

@@ -47,6 +47,8 @@ def missing_servers(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _has_other_finding(facts: ClusterFacts, absence: Absence) -> bool:
+    if absence.evidence in ("host", "probe"):
+        return True
     if absence.kind == "down":
         return absence.ended is not None and seconds_of(facts, absence) < RESTART_SECONDS
     links = (fault for fault in facts.link_faults if absence.server in (fault.sender, fault.receiver))

@@ -29,8 +29,61 @@ _ABSENCES: dict[AbsenceKind, Step] = {
 
 def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> tuple[Step, ...]:
     """Return the faults with their actions; none if no fault is known. `findings` are the root causes, worst first."""
+    direct = [finding for finding in _direct(facts, findings) if not _is_remark(finding, health)]
+    if not direct:
+        return _inferred_steps(facts, health, findings)
+    steps = [Step(finding.summary, finding.action) for finding in direct]
+    covered = {name for finding in direct for name in finding.servers if finding.kind != "certificate_invalid"}
+    if health.state == "no_leader" and health.members.lacking:
+        own = (step for step, finding in zip(steps, direct, strict=True) if not _shows_absence(finding, health.members))
+        return *own, Step("", bring_back(health.members))
+    if health.leader is None:  # what a server without a leader infers from silence is less certain
+        aborts = (finding for finding in findings if finding.kind == "handshakes_aborted" and is_ongoing(finding))
+        return *steps, *map(_with_reason, aborts)
     members = health.members
-    lasting = list(filter(is_ongoing, findings))
+    rest = members._replace(missing=tuple(absence for absence in members.missing if absence.server not in covered))
+    others = [
+        finding
+        for finding in findings
+        if KINDS[finding.kind].headline
+        or (not KINDS[finding.kind].is_direct and covered.isdisjoint(finding.servers[:1]))
+    ]
+    return *steps, *_inferred_steps(facts, health._replace(members=rest), others)
+
+
+def remarks(health: Health, findings: Sequence[Finding]) -> tuple[str, ...]:
+    """Return the faults of stand-bys and spares that a host or a probe shows. They do not degrade the cluster."""
+    return tuple(
+        finding.summary for finding in findings if KINDS[finding.kind].is_direct and _is_remark(finding, health)
+    )
+
+
+def _direct(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Finding]:
+    """Return the findings from hosts, then those from probes, unless the traffic shows more about the probed server."""
+    observed = {absence.server for absence in facts.absences if not absence.ended and absence.evidence != "probe"}
+    direct = [finding for finding in findings if KINDS[finding.kind].is_direct]
+    probed = [finding for finding in direct if finding.kind == "probe_failed"]
+    own = [finding for finding in direct if finding not in probed]
+    explained = {finding.servers[0] for finding in own if finding.kind != "certificate_invalid"}
+    is_led = facts.end is not None and facts.acting_leader(facts.end.time_ns) is not None
+    return own + [
+        finding for finding in probed if finding.servers[0] not in explained | (observed if is_led else set())
+    ]
+
+
+def _is_remark(finding: Finding, health: Health) -> bool:
+    return health.leader is not None and all(name in health.members.others for name in finding.servers)
+
+
+def _shows_absence(finding: Finding, members: Quorum) -> bool:
+    """Whether a finding says no more than that a voter must be brought back."""
+    is_plain = finding.kind in ("probe_failed", "not_running") and finding.severity == "warning"
+    return is_plain and any(absence.server == finding.servers[0] for absence in members.missing)
+
+
+def _inferred_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> tuple[Step, ...]:
+    members = health.members
+    lasting = [finding for finding in findings if is_ongoing(finding) and not KINDS[finding.kind].is_direct]
     if health.leader is not None or health.state == "no_leader":  # otherwise they may be why no leader is visible
         lasting = [finding for finding in lasting if not _affects_only_non_voters(finding, members)]
     if health.state == "no_leader":

@@ -96,6 +96,16 @@ def stored_configuration(folder: str | os.PathLike[str]) -> Configuration | None
     return None
 
 
+def read_small_files(folder: str) -> Directory:
+    """Read only the metadata and the member files of a Raft directory. The server may be running. Raises OSError."""
+    names = {*os.listdir(folder)} & {*METADATA_FILES, INFO, CLUSTER, JOIN}
+    files = {name: _read_file(folder, name) for name in sorted(names)}
+    # Resolving the path would leave the root directory of a server in a container.
+    if os.path.basename(folder) == LXD_RAFT_DIRECTORY and os.path.lexists(f"{folder}/../{LXD_DATABASE}"):
+        files[LXD_DATABASE] = _read_file(f"{folder}/..", LXD_DATABASE)
+    return Directory(folder, files)
+
+
 def _is_relevant(name: str) -> bool:
     return bool(
         name in (*METADATA_FILES, INFO, CLUSTER, JOIN, LOCK, LXD_DATABASE, LXD_DUMP)

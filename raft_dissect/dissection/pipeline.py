@@ -12,6 +12,7 @@ from raft_dissect.dissection.plaintext import Plaintext
 from raft_dissect.dissection.sources import PacketSource, Path, Source, open_source
 from raft_dissect.streams import Engine
 from raft_dissect.streams.wrappers import wrappers
+from raft_dissect.util.bounded import put
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import (
     CaptureProblem,
@@ -27,6 +28,7 @@ from raft_dissect.values import (
     Undecrypted,
 )
 from raft_dissect.values.batches import MessageBatch, PacketBlock
+from raft_dissect.values.host import HostFacts, Inspection, newest_members
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -41,6 +43,8 @@ if TYPE_CHECKING:
     from raft_dissect.tls.keylog import KeyLog
     from raft_dissect.values import Arrival, Event
     from raft_dissect.values.clients import ClientEvent
+
+_MAX_HOSTS = 64
 
 
 class Dissection:
@@ -88,6 +92,8 @@ class Dissection:
         """
         self.members = members
         """The member list that the user supplied, if any. Lists that servers send are events."""
+        self.inspections: dict[str | None, Inspection] = {}
+        """The latest inspection of each host, by the address of its server."""
         self._period = period
         self._is_before_period = period is not None and not period.has_begun
         self._samples = samples
@@ -321,8 +327,20 @@ class Dissection:
             return MessageBatch.of(events) if events else self._nothing
         if isinstance(item, CaptureProblem):
             return MessageBatch.of([self._problem(item)])
+        if isinstance(item, ProcessEvent) and item.facts is not None:
+            self._inspected(item.facts, item.place)
+            return self._nothing
         self._time_ns = item.time_ns
         return MessageBatch.of(engine.feed_process(item) if isinstance(item, ProcessEvent) else engine.feed(item))
+
+    def _inspected(self, facts: HostFacts, place: Place) -> None:
+        """Keep an inspection. Unless the user supplied a member list, the one with the newest roles replaces it."""
+        key = facts.own and facts.own.address
+        first = self.inspections.pop(key).first if key in self.inspections else place
+        put(self.inspections, key, Inspection(facts, first, place), _MAX_HOSTS)
+        newest = newest_members(self.inspections.values())
+        if self.members is None and newest:
+            self.observations.supplied_members = MemberList(newest)
 
     def _problem(self, problem: CaptureProblem) -> Diagnostic:
         time_ns = self._time_ns if problem.time_ns is None else problem.time_ns

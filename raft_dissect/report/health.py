@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.report.names import ServerNames
 from raft_dissect.report.server_ids import with_id_strings
 from raft_dissect.report.text.status import ESTIMATED, catching_up, members_up
+from raft_dissect.report.text.terminal import Style, table
 from raft_dissect.results.model import SCHEMA
 from raft_dissect.util.escape import visible
 
@@ -16,10 +18,11 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.report.fact_records import Record
-    from raft_dissect.report.names import ServerNames
     from raft_dissect.report.times import Clock
     from raft_dissect.results.condition import Condition
+    from raft_dissect.results.members import MemberState
 
+_COLUMNS = ("member", "address", "id", "role", "state", "source")
 _WORST_FIRST: tuple[HealthState, ...] = ("no_leader", "unknown", "degraded", "healthy")
 
 
@@ -44,13 +47,30 @@ def verdict(condition: Condition, names: ServerNames) -> str:
 
 
 def _servers(condition: Condition) -> tuple[ServerName, ...]:
-    return () if condition.members is None else (*condition.members.voters, *condition.members.others)
+    return tuple(row.server for row in condition.table)
+
+
+def member_table(condition: Condition, names: ServerNames, style: Style, width: int | None) -> list[str]:
+    """Return the lines of the table of members. The ids are left out if they do not fit."""
+    rows = [
+        [names.short(row.server), row.address, row.id, row.role, row.state.replace("_", " "), row.source]
+        for row in condition.table
+    ]
+    head, cells = list(_COLUMNS), [["-" if cell is None else str(cell) for cell in row] for row in rows]
+    if width is not None and any(len(line) > width for line in table(head, cells, Style())):
+        for row in (head, *cells):
+            del row[_COLUMNS.index("id")]
+    return table(head, cells, style, width=width, has_pairs=False) if rows else []
 
 
 def _line(condition: Condition, clock: Clock) -> str:
     estimate = ESTIMATED if condition.estimated else ""
+    if condition.local is not None or condition.statement:
+        details = "; ".join(filter(None, (condition.statement, condition.next_step)))
+        return f"{condition.state.replace('_', ' ')}: {details}{estimate}"
     if condition.state == "unknown":
-        return "; ".join((f"unknown: {condition.reason}", *catching_up(condition), f"{condition.next_step}{estimate}"))
+        remarks = (*catching_up(condition), *condition.remarks)
+        return "; ".join((f"unknown: {condition.reason}", *remarks, f"{condition.next_step}{estimate}"))
     since = "" if condition.since is None else f"since {clock.time(condition.since.time_ns, 0)}"
     parts = [] if condition.members is None else [members_up(condition.members, leads=condition.leader is not None)]
     if condition.leader is None:
@@ -61,14 +81,15 @@ def _line(condition: Condition, clock: Clock) -> str:
         head = f"{condition.state}: server {condition.leader} {role}{details and f' ({details})'}; "
     if condition.next_step is not None:
         parts.append(condition.next_step)
-    parts += catching_up(condition)
+    parts += (*catching_up(condition), *condition.remarks)
     return head + "; ".join(parts) + estimate
 
 
-def health_record(conditions: Sequence[Condition], clock: Clock) -> Record:
+def health_record(conditions: Sequence[Condition], clock: Clock, names: ServerNames | None = None) -> Record:
     """Return the object of `health --json`. Several clusters are listed under `clusters`."""
+    names = names or ServerNames()
     records = [
-        with_id_strings(_record(condition, clock), "leader", "voters", "up", "behind", "catching_up")
+        with_id_strings(_record(condition, clock, names), "leader", "voters", "up", "behind", "catching_up", "local")
         for condition in conditions
     ]
     if len(records) == 1:
@@ -76,7 +97,7 @@ def health_record(conditions: Sequence[Condition], clock: Clock) -> Record:
     return {"schema": SCHEMA, "state": worst(conditions), "clusters": records}
 
 
-def _record(condition: Condition, clock: Clock) -> Record:
+def _record(condition: Condition, clock: Clock, names: ServerNames) -> Record:
     return {
         "state": condition.state,
         "leader": condition.leader,
@@ -88,7 +109,14 @@ def _record(condition: Condition, clock: Clock) -> Record:
         "reason": condition.reason,
         "next_step": condition.next_step,
         "estimate": condition.estimated,
+        "local": condition.local,
+        "members": [_member_record(row, names) for row in condition.table],
+        "findings": [finding.kind for finding in condition.findings],
     }
+
+
+def _member_record(row: MemberState, names: ServerNames) -> Record:
+    return with_id_strings({"name": names.short(row.server), **row._asdict()}, "server", "id")
 
 
 def _members_record(members: Quorum | None, clock: Clock) -> Record:

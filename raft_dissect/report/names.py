@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster import Analysis, Identities
     from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName
+    from raft_dissect.values import Member
 
 _LONG_ID = 6
 """Ids with at least this many digits are not used as names."""
@@ -44,9 +45,9 @@ class ServerNames:
     while they read must call `learn`, `learn_from` or `learn_identities` before they name a server.
     """
 
-    def __init__(self, given: Mapping[str, str] | None = None) -> None:
-        """`given` maps ids, hosts and addresses to the user's names."""
-        self._given = given or {}
+    def __init__(self, given: Mapping[str, str] | None = None, listed: Mapping[str, str] | None = None) -> None:
+        """`given` maps ids, hosts and addresses to the user's names, and `listed` maps servers to a member list's."""
+        self._given, self._listed = given or {}, listed or {}
         self._addresses: dict[ServerName, tuple[str, ...]] = {}
         self._occupants: Counter[str] = Counter()
         """For each address or host, the number of server ids that were last seen there."""
@@ -85,7 +86,7 @@ class ServerNames:
         if host is not None and name not in self._addresses:
             self.learn([(name, [host])])
         if name not in self._cache:
-            self._cache[name] = self._given_name(name) or self._default_name(name)
+            self._cache[name] = self._given_name(name) or self._listed.get(str(name)) or self._default_name(name)
         return self._cache[name]
 
     def shortened(self, sentence: str, servers: Iterable[ServerName] | None = None) -> str:
@@ -129,9 +130,20 @@ class ServerNames:
 
 def names_in(clusters: Iterable[ClusterFacts], given: Mapping[str, str] | None = None) -> ServerNames:
     """Return the names of the servers in finished results; `given` is as for `ServerNames`."""
-    return ServerNames(given).learn(
+    clusters = list(clusters)
+    listed = {
+        str(name): member.name or split(member.address)[0]
+        for facts in clusters
+        for name, member in facts.listed
+        if member.name or (member.resolved is not None and _has_own_host(member, facts))
+    }
+    return ServerNames(given, listed).learn(
         (server.name, addresses_of(server)) for facts in clusters for server in facts.servers
     )
+
+
+def _has_own_host(member: Member, facts: ClusterFacts) -> bool:
+    return sum(split(other.address)[0] == split(member.address)[0] for _, other in facts.listed) == 1
 
 
 def addresses_of(server: ServerFact) -> list[str]:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.cluster.estimated.discovery import EstimatedClusters
+from raft_dissect.cluster.state.hosts import with_members
 from raft_dissect.content.writes import Samples
 from raft_dissect.diagnosis import diagnose
 from raft_dissect.diagnosis.causes import flattened
@@ -79,22 +80,27 @@ class ReportBuilder:
             dissection.unread_beside_raft(),
             dissection.wrappers(),
         )
-        end_ns = now_ns or statistics.last_ns or 0
+        inspections = dissection.inspections.values()
+        end_ns = now_ns or max([statistics.last_ns or 0, *(found.place.time_ns for found in inspections)])
         analysed = [(analysis, analysis.facts(end_ns)) for analysis in self._clusters.present()]
         read = [(analysis, facts) for analysis, facts in analysed if facts is not None]
         clusters = tuple(facts._replace(writes=self._writes.facts(analysis)) for analysis, facts in read)
         unread = [] if read else self._estimated.present(dissection.observations, dissection.encrypted, end_ns)
         estimated = tuple(analysis.facts(end_ns) for analysis in unread)
+        observed_by = [analysis.evidence(end_ns) for analysis, _ in read]
+        observed_by += [analysis.evidence(end_ns) for analysis in unread]
+        members = dissection.observations.supplied_members
+        if members is not None:
+            directories = [evidence.directory for evidence in observed_by]
+            completed = with_members((*clusters, *estimated), directories, members.members, inspections, end_ns)
+            clusters, estimated = completed[: len(clusters)], completed[len(clusters) :]
         found = diagnose(
             clusters,
             clocks=dissection.capture.clocks if dissection.capture is not None else (),
             files=capture.files,
             waited=dissection.waited(),
             estimated=estimated,
-            observed_by=[
-                *(analysis.evidence(end_ns) for analysis, _ in read),
-                *(analysis.evidence(end_ns) for analysis in unread),
-            ],
+            observed_by=observed_by,
         )
         sealed = () if read else dissection.sealed()
         return Report(capture, clusters, flattened(found), sealed, self._estimated.unreached(), estimated)

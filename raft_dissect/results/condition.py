@@ -10,8 +10,9 @@ from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
-from raft_dissect.diagnosis.next_step import capture_at, next_steps
+from raft_dissect.diagnosis.next_step import capture_at, next_steps, remarks
 from raft_dissect.diagnosis.words import server, servers
+from raft_dissect.results.members import MemberState, member_states
 from raft_dissect.util.addresses import split
 from raft_dissect.util.units import counted, duration
 
@@ -71,6 +72,14 @@ class Condition(NamedTuple):
     """The stand-bys and spares that are still receiving their log or a snapshot. They do not degrade the cluster."""
     has_doubts: bool = False
     """Whether the state is `unknown` because of the latest writes, so that a longer capture would decide it."""
+    remarks: tuple[str, ...] = ()
+    """The faults of stand-bys and spares that a host or a probe shows, one clause for each."""
+    table: tuple[MemberState, ...] = ()
+    """The state of each member."""
+    local: ServerName | None = None
+    """If the state describes only one member: that member."""
+    statement: str = ""
+    """With `local`: what that member does."""
 
 
 def conditions(report: Report, ports: Collection[int] = (), least: int = USUAL_VOTERS) -> tuple[Condition, ...]:
@@ -148,18 +157,24 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     step = _joined(steps)
     leader, term = (None, None) if found.leader is None else (found.leader.leader, found.leader.term or None)
     known = Condition(
-        found.state, found.members, leader, term, estimated=facts.estimated and facts.confirmed and bool(facts.leaders)
+        found.state,
+        found.members,
+        leader,
+        term,
+        estimated=facts.estimated and facts.confirmed and bool(facts.leaders),
+        remarks=remarks(found, findings),
+        table=member_states(facts, found),
     )
     if found.state == "no_leader":
         gap = next((gap for gap in facts.leaderless if gap.ended_by == "capture_end"), None)
         since = facts.leader_unknown[-1].first if gap is None else None if gap.begins else gap.first
         return known._replace(since=since, next_step=step or "wait for the next election")
     if found.leader is None:
-        reason, advice = _why_no_leader_is_seen(facts, findings)
+        reason, advice = _why_no_leader_is_seen(facts, findings, steps)
         steps = tuple(step._replace(fault="") if step.fault == reason else step for step in steps)  # say it once
         return known._replace(reason=reason, next_step=_joined(steps) or advice)
     if found.state == "unknown" and (not steps or found.members.lacking):
-        reason = _why_followers_are_unknown(found.leader.leader, found.members)
+        reason = _seen_by_follower(facts, known) or _why_followers_are_unknown(found.leader.leader, found.members)
         return known._replace(reason=reason, next_step=step or capture_at(facts, found))
     if not steps and (doubt := facts.write_doubt) is not None:
         reason = f"{server(found.leader.leader)} is leader, but {_DOUBTS[doubt.kind].format(duration(doubt.seconds))}"
@@ -174,11 +189,34 @@ def _joined(steps: Sequence[Step]) -> str | None:
     return "; ".join(step.text for step in steps) or None
 
 
-def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding]) -> tuple[str, str]:
+def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], steps: Sequence[Step]) -> tuple[str, str]:
+    if steps and any(KINDS[finding.kind].is_direct and finding.summary == steps[0].fault for finding in findings):
+        return steps[0]
+    for view in facts.hosts:
+        if view.server is not None and view.is_spare:
+            return (
+                f"{server(view.server)} is a running spare, which receives no Raft traffic",
+                "run `health` on a voter",
+            )
     isolated = next((finding for finding in findings if KINDS[finding.kind].isolates and is_ongoing(finding)), None)
     if isolated is not None:
         return isolated.statement if isolated.kind == "peers_down" else isolated.summary, isolated.action
     return _LEADER_UNKNOWN[facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"]
+
+
+def _seen_by_follower(facts: ClusterFacts, found: Condition) -> str | None:
+    """Describe the view of an inspected follower that sees no fault; None for any other view."""
+    states = {row.server: row.state for row in found.table}
+    name = facts.hosts[0].server if len(facts.hosts) == 1 else None
+    if name is None or found.leader is None or states[name] != "follower" or (found.members and found.members.missing):
+        return None
+    is_probed = any(row.source == "probe" for row in found.table)
+    respond = is_probed and all(state in ("leader", "follower", "running") for state in states.values())
+    others = "the other members respond, but only the leader sees whether they keep up"
+    return (
+        f"{'' if found.remarks else 'no fault found: '}{server(name)} follows the leader, {server(found.leader)}; "
+        f"{others if respond else 'only the leader sees the other followers'}"
+    )
 
 
 def _why_followers_are_unknown(leader: ServerName, members: Quorum) -> str:

@@ -64,7 +64,7 @@ class Report(NamedTuple):
     unreached: tuple[Unreached, ...] = ()
     """Failed connection attempts that belong to no cluster, by host and address."""
     estimated: tuple[ClusterFacts, ...] = ()
-    """If no Raft message could be read: the clusters inferred from TLS records and failed connections."""
+    """The clusters without readable Raft messages, known from TLS records, failed connections or a member's host."""
 
     @property
     def all_clusters(self) -> tuple[ClusterFacts, ...]:

@@ -59,7 +59,7 @@ class Connection:
         there.peer, back.peer = back, there
         there.connection = back.connection = self
         self.ignored = ignored
-        """Whether neither port is one of the selected ports."""
+        """Whether neither port is one of the selected ports, or the connection is a probe of `health`."""
         self.first = first
         self.reset: Place | None = None
         self.closed = False

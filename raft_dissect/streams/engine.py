@@ -376,6 +376,9 @@ class Engine:
         elif self._transport.is_syn_after_refusal(direction, segment, place):
             direction = self._open(segment.key, direction, place, direction.connection.there.stream.number)
         connection = direction.connection
+        if segment.flags & SYN and segment.is_probe:
+            connection.ignored = True
+            connection.update_fast_mode()
         # A traced process also sees a connection end on a timeout, which does not prove that the peer is up.
         if not (segment.flags & (FIN | RST) and segment.has_synthesized_header and self.observations.sees_tcp):
             direction.host.note_packet(place)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, below_network, network_layer
 from raft_dissect.streams.tunnels import inside
 from raft_dissect.values import Endpoint
+from raft_dissect.values.host import PROBE_MSS
 
 if TYPE_CHECKING:
     from raft_dissect.streams.link import Network
@@ -36,6 +37,7 @@ _NO_OPERATION, _SACK, _TIMESTAMPS = 1, 5, 8
 _STAMPED_WORDS = 8
 _STAMP_OPTION = b"\x01\x01\x08\x0a"
 """Two bytes of padding, and the option's kind and length (RFC 7323, appendix A)."""
+_PROBE_OPTION = b"\x02\x04" + PROBE_MSS.to_bytes(2, "big")
 
 
 class Segment(NamedTuple):
@@ -57,6 +59,12 @@ class Segment(NamedTuple):
     """Offset of the TCP header in the packet."""
     identification: int
     """The IPv4 identification, which Linux increments for each packet of a connection; 0 if there is none."""
+
+    @property
+    def is_probe(self) -> bool:
+        """Whether this SYN opens a probe of `health`. Linux puts the maximum segment size first among the options."""
+        has_options = self.packet[self.tcp + 12] >> 4 > 5
+        return has_options and not self.flags & ACK and self.packet[self.tcp + 20 : self.tcp + 24] == _PROBE_OPTION
 
     @property
     def window(self) -> int | None:

@@ -11,6 +11,7 @@ from raft_dissect.values.members import MemberList
 
 if TYPE_CHECKING:
     from raft_dissect.observed.observations import ObservedConnection
+    from raft_dissect.values.host import HostFacts
 
 _MAX_CACHED_LENGTH = 64
 """Maximum length in bytes of a header whose decoding is cached."""
@@ -348,7 +349,7 @@ class HostNotice(NamedTuple):
     """
 
 
-ProcessEventKind = Literal["attached", "started", "exited", "connect_failed"]
+ProcessEventKind = Literal["attached", "started", "exited", "connect_failed", "inspected"]
 ConnectError = Literal["refused", "timeout", "unreachable", "prohibited"]
 
 
@@ -359,6 +360,7 @@ class ProcessEvent(NamedTuple):
     - `started`: a traced program was started during the recording.
     - `exited`: the process ended, for any reason.
     - `connect_failed`: one of its TCP connection attempts failed.
+    - `inspected`: its host was inspected. A `Dissection` keeps these events, and does not yield them.
     """
 
     kind: ProcessEventKind
@@ -372,6 +374,8 @@ class ProcessEvent(NamedTuple):
     """The destination of `connect_failed`."""
     error: ConnectError | None = None
     """The cause of `connect_failed`. `timeout` includes attempts that the process abandoned after its own timeout."""
+    facts: HostFacts | None = None
+    """The result of `inspected`."""
 
     @property
     def time_ns(self) -> int:

@@ -45,8 +45,13 @@ def validity(messages: bytes) -> Validity | None:
     at = 0
     while at < len(messages) and messages[at] != _CERTIFICATE:
         at += 4 + int.from_bytes(messages[at + 1 : at + 4], "big")
+    return certificate_validity(messages[at + 10 :])  # after the lengths of the message, the chain and the certificate
+
+
+def certificate_validity(certificate: bytes) -> Validity | None:
+    """Return the validity period of a DER-encoded certificate; None if it is unreadable."""
     try:
-        return _validity(messages[at + 10 :])  # after the lengths of the message, the chain and the certificate
+        return _validity(certificate)
     except (IndexError, ValueError):
         return None
 

@@ -228,6 +228,13 @@ def test_json_is_one_object() -> None:
     since = record.pop("since")
     assert since.startswith("2026-12-20T07:39:55.")
     assert [absence.pop("since")[:20] for absence in record["missing"]] == ["2026-12-20T07:39:55."] * 2
+    assert [(member["id"], member["role"], member["state"]) for member in record.pop("members")] == [
+        (1, "voter", "down"),
+        (2, "voter", "down"),
+        (3, "voter", "running"),
+        (4, "standby", "unknown"),
+        (5, "standby", "unknown"),
+    ]
     assert record == {
         "schema": 1,
         "state": "no_leader",
@@ -244,6 +251,9 @@ def test_json_is_one_object() -> None:
         "behind_str": [],
         "catching_up": [],
         "catching_up_str": [],
+        "local": None,
+        "local_str": None,
+        "findings": ["no_leader"],
         "needed": 2,
         "may_fail": 0,
         "writes_succeed": False,

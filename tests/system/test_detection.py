@@ -44,7 +44,8 @@ def test_health_finds_the_leader_in_another_network_namespace(cluster: DqliteClu
 def test_health_at_a_follower_names_the_leaders_host(cluster: DqliteCluster) -> None:
     done = run_seeing(cluster, [2], "health", "--quiet")
     assert (done.returncode, done.stderr) == (12, "")
-    assert done.stdout.endswith("run this command on 10.77.0.1\n")
+    assert done.stdout.startswith("unknown: no fault found: server 10.77.0.2 follows the leader, server 10.77.0.1;")
+    assert done.stdout.endswith("run this command on 10.77.0.1; add --probe to check the other members\n")
 
 
 def test_live_falls_back_to_packets_and_says_why(cluster: DqliteCluster) -> None:

@@ -2,7 +2,7 @@
 
 The process name is not enough: LXD runs helpers under its own name, and a program that embeds dqlite can have any name.
 A process counts as a server if it listens on TCP, and either has a file open in a Raft directory or has loaded a Raft
-library.
+library. One that has lost its listening socket must have both, or a Raft file and a known name.
 """
 
 from __future__ import annotations
@@ -41,6 +41,8 @@ class LocalServer(NamedTuple):
     sockets: tuple[Ends, ...]
     """Its TCP listeners and connections."""
     stored: StoredMembers | None
+    directory: PurePosixPath | None = None
+    """Its Raft directory, as the server sees it; None if that is unknown."""
 
     @property
     def member_addresses(self) -> list[tuple[str, int]]:
@@ -97,10 +99,11 @@ def inspect(pid: int, *, is_server: bool = False) -> LocalServer | None:
         return None
     server = LocalServer(pid, name, tuple(found.ends for found in sockets_of(pid) if found.ends), None)
     if directory is not None:
-        server = server._replace(stored=stored_members(root, directory))
-        return server if server.ports or server.is_standalone else None
+        server = server._replace(stored=stored_members(root, directory), directory=directory)
+        has_lost_listener = not server.ports and (name in KNOWN or _has_raft_library(pid))
+        return server if server.ports or server.is_standalone or has_lost_listener else None
     for candidate in _named_directories(pid, name):
-        configured = server._replace(stored=stored_members(root, candidate))
+        configured = server._replace(stored=stored_members(root, candidate), directory=candidate)
         if any(port in server.ports for _, port in configured.member_addresses):
             return configured
     # Without a Raft directory, a process with a known name is a helper, such as `lxd forkproxy`, or a Juju agent.

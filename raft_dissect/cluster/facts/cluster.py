@@ -4,6 +4,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from raft_dissect.cluster.facts.faults import Absence, LinkFault
+from raft_dissect.cluster.facts.hosts import HostView, ListedServer
 from raft_dissect.cluster.facts.leadership import (
     Election,
     Leaderless,
@@ -103,6 +104,10 @@ class ClusterFacts(NamedTuple):
     slow_stores: tuple[SlowStores, ...] = ()
     write_doubt: WriteDoubt | None = None
     """Why the cluster cannot be called healthy, even if no fault is proven."""
+    listed: tuple[ListedServer, ...] = ()
+    """The entries of the user's or the host's member list, if it describes this cluster."""
+    hosts: tuple[HostView, ...] = ()
+    """The members' hosts that were inspected shortly before the end of the capture."""
 
     @property
     def timing(self) -> Timing:

@@ -7,7 +7,7 @@ from raft_dissect.values import Place
 
 AbsenceKind = Literal["down", "gone", "hung", "cut_off", "unresponsive"]
 AbsenceEvidence = Literal[
-    "refused", "closed", "exited", "unacknowledged", "isolated", "campaign", "handshake", "silence"
+    "refused", "closed", "exited", "unacknowledged", "isolated", "campaign", "handshake", "silence", "host", "probe"
 ]
 LinkFaultKind = Literal["rejected", "filtered", "blocked", "mtu", "loss", "forgotten"]
 
@@ -40,6 +40,7 @@ class Absence(NamedTuple):
     - `isolated`: the capturing host reached no other host either.
     - `campaign`: it requests votes while another server is the leader.
     - `handshake`: its TLS handshakes with the leader are aborted.
+    - `host`, `probe`: the inspection of its host, or a connection to it.
     """
     unwatched: Place | None = None
     """The last evidence that the server was missing. Set only if the capture would not show a later return."""

@@ -74,11 +74,11 @@ def _led(facts: ClusterFacts, leader: Leadership, members: Quorum, least: int) -
     absent = {leader.leader, *(absence.server for absence in missing)}
     present = [name for name in members.voters if name not in absent]
     busy = {backlog.follower for backlog in facts.backlogs}  # a long message needs no response until it is complete
-    following = [name for name in present if name in busy or _follows(facts, name, leader)]
+    following = [name for name in present if name in busy or follows(facts, name, leader)]
     members = members._replace(
         missing=missing,
         unseen=tuple(name for name in present if name not in following),
-        behind=tuple(name for name in following if _is_behind(facts, name, leader)),
+        behind=tuple(name for name in following if is_behind(facts, name, leader)),
     )
     if members.all_vote and members.lacking:
         return Health("unknown", leader, members)  # it is about to step down, or the capture lacks the responses
@@ -86,7 +86,7 @@ def _led(facts: ClusterFacts, leader: Leadership, members: Quorum, least: int) -
     return Health("degraded" if missing or members.behind else "unknown" if is_partial else "healthy", leader, members)
 
 
-def _follows(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
+def follows(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
     """Whether a server recently sent a message other than a vote request."""
     seen = facts.last_seen(name)
     if seen is None or facts.end is None or facts.end.time_ns - seen.time_ns > FOLLOWING_NS:
@@ -95,7 +95,7 @@ def _follows(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
     return asked is None or asked.place <= leader.first or seen.time_ns - asked.place.time_ns > JUST_NOW_NS
 
 
-def _is_behind(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
+def is_behind(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
     """Whether a follower rejected entries and has not caught up since, or has a backlog."""
     pair = (leader.leader, name)
     refused = [

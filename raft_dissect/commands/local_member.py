@@ -1,0 +1,111 @@
+"""Finds the member on this host, running or not, and starts its inspection for the commands that capture."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from typing import TYPE_CHECKING, NamedTuple
+
+from raft_dissect.commands.capturing import detect
+from raft_dissect.commands.exits import usage
+
+if TYPE_CHECKING:
+    import argparse
+
+    from raft_dissect.capture.capturing import Capturing
+    from raft_dissect.capture.detection import Sources
+    from raft_dissect.values import MemberList
+    from raft_dissect.values.host import HostFacts
+
+_RETRY_SECONDS = 1.0
+
+
+class LocalMember(NamedTuple):
+    """What `health` has found on this host. Both fields are None if the options name the sources."""
+
+    running: Sources | None = None
+    stopped: str | None = None
+    """The Raft directory of a member that is not running."""
+
+
+def find_member(options: argparse.Namespace, deadline: float) -> LocalMember | None:
+    """Find the member to check, and wait for its start until `deadline`, in monotonic seconds.
+
+    Returns None if this host has no trace of a member, and `--local` or `--probe --members` can report on that. Exits
+    and raises like `detect`.
+    """
+    if options.interface or options.process or options.pid or not sys.platform.startswith("linux"):
+        return LocalMember(detect(options))
+    from raft_dissect.capture.detection.servers import find_servers
+    from raft_dissect.capture.processes.finding import KNOWN, name_of
+    from raft_dissect.host.stopped import uses
+
+    while True:
+        scan = find_servers()
+        running = [
+            server
+            for server in scan.servers
+            if (uses(server, options.data_dir) if options.data_dir else not server.is_standalone)
+            if not options.port or {*options.port} & {*server.ports, *(port for _, port in server.member_addresses)}
+        ]
+        if running and options.data_dir:
+            options.pid = running[0].pid
+        # A process that cannot be inspected may be the server.
+        is_blind = any(os.geteuid() != 0 or name_of(pid) in KNOWN for pid in scan.denied)
+        if running or (is_blind and not (options.probe and options.members)):
+            return LocalMember(detect(options))
+        if time.monotonic() + _RETRY_SECONDS >= deadline:
+            break
+        time.sleep(_RETRY_SECONDS)
+    folders = [] if is_blind else _stopped(options)
+    if len(folders) > 1:
+        usage(f"no Raft server is running; select a data directory with --data-dir: {', '.join(folders)}")
+    if folders:
+        return LocalMember(stopped=folders[0])
+    is_reported = (options.local and not scan.servers) or (options.probe and options.members and not options.local)
+    return None if is_reported else LocalMember(detect(options))
+
+
+def _stopped(options: argparse.Namespace) -> list[str]:
+    from raft_dissect.capture.errors import CaptureError
+    from raft_dissect.disk.host import is_in_use
+    from raft_dissect.disk.sources import read_small_files
+    from raft_dissect.host.stopped import stopped_directories
+
+    try:
+        if options.data_dir is None:
+            return stopped_directories(options.port)
+        folder = os.path.realpath(options.data_dir)
+        if read_small_files(folder).own is None:
+            usage(f"{options.data_dir} is not the Raft directory of a member: it has no info.yaml, nor ../local.db")
+        if is_in_use(folder):
+            usage(f"the process that uses {options.data_dir} was not recognized as a server; select it with --pid")
+    except OSError as error:
+        raise CaptureError(error.filename or "this host", error.strerror or str(error)) from None
+    return [folder]
+
+
+def inspect_once(options: argparse.Namespace, detected: Sources | None, members: MemberList | None) -> HostFacts | None:
+    """Inspect the detected server, before root is dropped. `members` is the result of `load_members`."""
+    if detected is None:
+        return None
+    from raft_dissect.host.inspection import Target
+    from raft_dissect.host.watch import HostWatch
+
+    target = Target(detected.server, members=members.members if members and options.members else None)
+    with HostWatch(target, options.user) as watch:
+        facts = watch.wait()
+    return facts if facts is not None and facts.members else None
+
+
+def with_inspection(
+    capture: Capturing, members: MemberList | None, facts: HostFacts | None
+) -> tuple[Capturing, MemberList | None]:
+    """Return the capture with the result of `inspect_once`, and the best member list."""
+    if facts is None:
+        return capture, members
+    from raft_dissect.host.capture import InspectedCapture
+    from raft_dissect.values import MemberList
+
+    return InspectedCapture(capture, facts), MemberList(facts.members)

@@ -1,0 +1,246 @@
+"""Reads the facts about the local server from /proc and from its data directory. Needs root; sends nothing."""
+
+from __future__ import annotations
+
+import os
+import re
+import time
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from raft_dissect.capture.detection.member_lists import LXD_DATABASE, LXD_RAFT_DIRECTORY
+from raft_dissect.capture.detection.servers import find_servers, inspect
+from raft_dissect.capture.errors import CaptureError
+from raft_dissect.capture.interfaces.netlink import RouteSocket
+from raft_dissect.capture.processes.finding import KNOWN, WILDCARDS, sockets_of
+from raft_dissect.disk.analysis import analyze_directories
+from raft_dissect.disk.segments import NAME as SEGMENT_NAME
+from raft_dissect.disk.small_files import CLUSTER, JOIN, MemberFile
+from raft_dissect.disk.sources import read_small_files, stored_configuration
+from raft_dissect.disk.startup import newest_metadata
+from raft_dissect.host.probes import ip_addresses
+from raft_dissect.util.addresses import canonical, is_place, split
+from raft_dissect.util.units import SECOND_NS
+from raft_dissect.values.host import HostFacts, ServerProcess
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from raft_dissect.capture.detection.servers import LocalServer
+    from raft_dissect.values import Member
+    from raft_dissect.values.host import Resource
+
+_PRESSURE_FILES: dict[Resource, str] = {"CPU": "cpu.pressure", "memory": "memory.pressure", "I/O": "io.pressure"}
+_STALLED_PERCENT = 50.0
+_USABLE_STATES = ("01", "0A")
+"""ESTABLISHED and LISTEN in /proc/net/tcp."""
+_STARTED_FIELD = 19
+"""The position of the start time in /proc/PID/stat, after the process name."""
+
+
+class Target(NamedTuple):
+    """What to inspect. Without a server and a folder, only the user's members are resolved and probed."""
+
+    server: LocalServer | None = None
+    folder: str | None = None
+    """The Raft directory of a server that is not running."""
+    members: tuple[Member, ...] | None = None
+    """The user's member list, which replaces the stored one."""
+
+
+def inspections(target: Target) -> Iterator[tuple[HostFacts, LocalServer | None]]:
+    """Yield the facts that need no name lookup and the server's process, each time as they are now.
+
+    A server is followed across restarts by its data directory. If it was not running, there is only one inspection.
+    """
+    server, facts = target.server, _stored_facts(target)
+    identity = server and _identity(server)
+    yield facts, server and _without_broken_connections(server)
+    while target.folder is None:
+        if target.server is not None:
+            server = _reinspected(server or target.server, identity)
+            facts = facts._replace(process=None) if server is None else _stored_facts(target._replace(server=server))
+        yield facts, server and _without_broken_connections(server)
+
+
+def _without_broken_connections(server: LocalServer) -> LocalServer:
+    """Keep the listening and the established sockets. One that is connecting or closing proves no running peer."""
+    usable = set()
+    for table in ("tcp", "tcp6"):
+        with suppress(OSError):  # IPv6 may be disabled
+            rows = map(str.split, Path(f"/proc/{server.pid}/net/{table}").read_text().splitlines()[1:])
+            usable |= {int(row[9]) for row in rows if row[3] in _USABLE_STATES}
+    with suppress(OSError):  # it has just exited
+        sockets = tuple(found.ends for found in sockets_of(server.pid) if found.ends and found.inode in usable)
+        return server._replace(sockets=sockets)
+    return server
+
+
+def _reinspected(server: LocalServer, identity: tuple[int, int] | None) -> LocalServer | None:
+    with suppress(OSError):
+        if (found := inspect(server.pid, is_server=True)) is not None:
+            return found._replace(directory=found.directory or server.directory)
+    return next((found for found in find_servers().servers if identity and _identity(found) == identity), None)
+
+
+def _folder(server: LocalServer) -> str | None:
+    return None if server.directory is None else f"/proc/{server.pid}/root{server.directory}"
+
+
+def _identity(server: LocalServer) -> tuple[int, int] | None:
+    """The device and the inode of a server's Raft directory. Servers in containers use the same path."""
+    with suppress(OSError):
+        status = os.stat(_folder(server) or "")
+        return status.st_dev, status.st_ino
+    return None
+
+
+def _stored_facts(target: Target) -> HostFacts:
+    server = target.server
+    folder = target.folder if server is None else _folder(server)
+    facts = HostFacts()
+    if folder is not None:
+        with suppress(OSError):
+            facts = _from_directory(folder)
+            facts = _with_file_system(facts, folder, server)
+    if target.members is not None:
+        own = facts.own and (_entry(facts.own, target.members) or facts.own)
+        facts = facts._replace(members=target.members, own=own, configuration_index=None)
+    if server is not None:
+        with suppress(OSError, ValueError, IndexError):  # it has just exited
+            facts = facts._replace(process=_process(server.pid))
+    elif folder is not None:
+        facts = _with_damage(facts, folder)
+    return facts
+
+
+def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
+    """Add the facts that need the members' IP addresses. Call this in the server's network namespace."""
+    with closing(RouteSocket()) as routes:
+
+        def is_local(host: str) -> bool:
+            route = routes.route(host)
+            return route is not None and route.is_local
+
+        own = facts.own and (_entry(facts.own, facts.members) or facts.own)
+        if own is None and server is not None:
+            listening = [member for member in facts.members if any(map(is_local, _served(member, server)))]
+            own = listening[0] if len(listening) == 1 else None
+        if own is None:
+            return facts
+        hosts = [canonical(host) for host in ip_addresses(own)]
+        facts = facts._replace(own=own, has_address=any(map(is_local, hosts)) if hosts else None)
+        if server is None or facts.process is None:
+            return facts
+        listeners = [ends.local for ends in server.sockets if ends.is_listening]
+        ports = {port for _, port in listeners}
+        connections = [ends for ends in server.sockets if not ends.is_listening]
+        remote = {ends.remote[0] for ends in connections if not is_local(ends.remote[0])}
+    shares_host = any(member != own and {*ip_addresses(member)} & {*hosts} for member in facts.members)
+    # An unknown program may be behind a proxy, and a translated address may have another port.
+    may_be_translated = bool(ports) and (server.name not in KNOWN or facts.has_address is False)
+    process = facts.process._replace(
+        is_listening=split(own.address)[1] in map(str, ports) or may_be_translated,
+        peers=tuple(member.address for member in facts.members if remote & {*map(canonical, ip_addresses(member))}),
+        is_contacted=shares_host
+        or any(ends.local[1] in ports and ends.remote[0] != ends.local[0] for ends in connections),
+    )
+    return facts._replace(process=process, is_bound_to_address=any(host in hosts for host, _ in listeners))
+
+
+def _served(member: Member, server: LocalServer) -> Iterator[str]:
+    """Yield the IP addresses of a member that match one of the server's listening sockets."""
+    port = split(member.address)[1]
+    bound = {ends.local[0] for ends in server.sockets if ends.is_listening and str(ends.local[1]) == port}
+    return (host for host in ip_addresses(member) if canonical(host) in bound or bound & WILDCARDS)
+
+
+def _entry(wanted: Member, members: Sequence[Member]) -> Member | None:
+    """Find a member by its id, or by its address if either id is unknown."""
+    for member in members:
+        if member.id == wanted.id if member.id and wanted.id else member.address == wanted.address:
+            return member
+    return None
+
+
+def _from_directory(folder: str) -> HostFacts:
+    """Read the members, and choose between the Raft log and the product's list (`cluster.yaml` or `local.db`).
+
+    The list lags behind the log by up to 30 s. But a spare or a removed member receives no entries, not even the one
+    that demoted it, so only its list is kept up to date.
+    """
+    directory, configuration = read_small_files(folder), stored_configuration(folder)
+    own, term = directory.own, newest_metadata(directory).term
+    if JOIN in directory.files:  # its list has only the addresses to join
+        return HostFacts(term=term)
+    listed = next((file.members for file in directory.having(MemberFile).values() if file.members), ())
+    in_list = own and _entry(own, listed)
+    if configuration is None:
+        return HostFacts(listed, own=in_list, term=term)
+    logged = tuple(_completed(member, listed) for member in configuration.members)
+    in_log = own and _entry(own, logged)
+    is_idle = own is not None and all(member.id for member in listed) and (in_list is None or in_list.role == "spare")
+    has_voters = any(member.role == "voter" for member in logged)
+    if listed and is_idle and has_voters and (in_log is None or in_log.role == "spare" or _is_list_newer(folder)):
+        return HostFacts(listed, own=in_list or own, term=term)
+    return HostFacts(logged, configuration.log_index, in_log or own, term=term)
+
+
+def _completed(member: Member, listed: Sequence[Member]) -> Member:
+    """Add the name from the list, and the address of LXD's first server, which the log has as `1`."""
+    entry = _entry(member, listed) or member
+    return member._replace(name=entry.name, address=member.address if is_place(member.address) else entry.address)
+
+
+def _is_list_newer(folder: str) -> bool:
+    is_lxd = os.path.basename(folder) == LXD_RAFT_DIRECTORY
+    written_ns = os.lstat(os.path.join(folder, f"../{LXD_DATABASE}" if is_lxd else CLUSTER)).st_mtime_ns
+    segments = (entry for entry in os.scandir(folder) if SEGMENT_NAME.fullmatch(entry.name))
+    return all(entry.stat(follow_symlinks=False).st_mtime_ns < written_ns for entry in segments)
+
+
+def _with_file_system(facts: HostFacts, folder: str, server: LocalServer | None) -> HostFacts:
+    status = os.statvfs(folder)
+    owner = os.stat(folder if server is None else f"/proc/{server.pid}").st_uid
+    blocks = 0 if status.f_files and not status.f_ffree else status.f_bavail if owner else status.f_bfree
+    free_bytes = blocks * status.f_frsize if status.f_blocks else None
+    return facts._replace(free_bytes=free_bytes, is_read_only=bool(status.f_flag & os.ST_RDONLY))
+
+
+def _with_damage(facts: HostFacts, folder: str) -> HostFacts:
+    try:
+        report = analyze_directories([folder]).directories[0]
+    except CaptureError:
+        return facts
+    prediction = report.libraries.get(report.library)
+    return facts._replace(is_damaged=report.state == "damaged", blocking_file=prediction and prediction.file)
+
+
+def _process(pid: int) -> ServerProcess:
+    fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+    boot_ns = time.time_ns() - time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+    limit = re.search(r"^Max open files +(\d+)", Path(f"/proc/{pid}/limits").read_text(), re.MULTILINE)
+    return ServerProcess(
+        started_ns=boot_ns + int(fields[_STARTED_FIELD]) * SECOND_NS // os.sysconf("SC_CLK_TCK"),
+        is_paused=fields[0] == b"T" or "frozen 1" in _cgroup_file(pid, "cgroup.events"),
+        open_files=len(os.listdir(f"/proc/{pid}/fd")),
+        max_open_files=int(limit[1]) if limit else None,
+        stalled_on=tuple(resource for resource, name in _PRESSURE_FILES.items() if is_stalled(_cgroup_file(pid, name))),
+    )
+
+
+def is_stalled(pressure: str) -> bool:
+    """Whether a pressure file says that no task of the cgroup could run for most of the last ten seconds."""
+    full = re.search(r"^full avg10=(\d+\.\d+)", pressure, re.MULTILINE)
+    return full is not None and float(full[1]) >= _STALLED_PERCENT
+
+
+def _cgroup_file(pid: int, name: str) -> str:
+    """Read a file of the process's cgroup v2; empty if the cgroup is the root or ours, and so describes others too."""
+    with suppress(OSError, ValueError):
+        path, ours = (Path(f"/proc/{who}/cgroup").read_text().partition("0::")[2].strip() for who in (pid, "self"))
+        if path not in ("", "/", ours) and ".." not in path:
+            mount = "/sys/fs/cgroup/unified" if os.path.isdir("/sys/fs/cgroup/unified") else "/sys/fs/cgroup"
+            return Path(f"{mount}{path}/{name}").read_text()
+    return ""

@@ -1,0 +1,145 @@
+"""Resolves the members' names, and probes each member with a TLS handshake that presents no client certificate."""
+
+from __future__ import annotations
+
+import errno
+import socket
+import ssl
+import time
+from contextlib import suppress
+from threading import Thread
+from typing import TYPE_CHECKING, TypeVar
+
+from raft_dissect.util.addresses import canonical, is_literal, is_place, split
+from raft_dissect.values.host import PROBE_MSS, Probe
+from raft_dissect.wire.tls_handshake import certificate_validity
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from raft_dissect.values import Member
+    from raft_dissect.values.host import ProbeOutcome
+
+_Result = TypeVar("_Result")
+
+STEP_SECONDS = 4.0
+"""The timeout of the connection, and of the handshake. Linux repeats a SYN after 1 and 3 s, and gives up ARP at 3 s."""
+_LOOKUP_SECONDS = 2.0
+_MAX_ADDRESSES = 4
+"""The number of addresses of one name that are used."""
+_MAX_THREADS = 256
+_RECEIVE_ERRORS = {socket.AF_INET: (socket.IPPROTO_IP, 11), socket.AF_INET6: (socket.IPPROTO_IPV6, 25)}
+"""The socket options IP_RECVERR and IPV6_RECVERR."""
+_MOST_ALIVE_FIRST: tuple[ProbeOutcome, ...] = ("responded", "stalled", "refused", "rejected", "timeout", "unreachable")
+_ERRORS: dict[int | None, ProbeOutcome] = {
+    errno.ECONNREFUSED: "refused",
+    errno.ECONNRESET: "responded",
+    errno.EHOSTUNREACH: "unreachable",
+    errno.ENETUNREACH: "unreachable",
+    errno.EADDRNOTAVAIL: "unreachable",
+    errno.EACCES: "rejected",
+    errno.EPERM: "rejected",
+    errno.ETIMEDOUT: "timeout",
+}
+
+
+def resolve(members: Sequence[Member]) -> tuple[Member, ...]:
+    """Return the members with the addresses of their DNS names. A lookup that takes too long leaves `resolved` None."""
+    hosts = [split(member.address)[0] for member in members]
+    found = _in_parallel(_look_up, [host for host in hosts if not is_literal(host)], _LOOKUP_SECONDS)
+    return tuple(member._replace(resolved=found.get(host)) for member, host in zip(members, hosts, strict=True))
+
+
+def ip_addresses(member: Member) -> tuple[str, ...]:
+    """Return a member's IP address, or those that its name has resolved to."""
+    host = split(member.address)[0]
+    if not is_place(member.address):
+        return ()
+    return (host,) if is_literal(host) else member.resolved or ()
+
+
+def probe(members: Sequence[Member], seconds: float = STEP_SECONDS) -> tuple[Probe, ...]:
+    """Probe all members at once, within twice `seconds`. Members without an IP address are left out."""
+    targets = {
+        member.address: [f"[{host}]:{split(member.address)[1]}" for host in ip_addresses(member)] for member in members
+    }
+    endpoints = [endpoint for each in targets.values() for endpoint in each]
+    found = _in_parallel(lambda endpoint: _probe(endpoint, seconds), endpoints, 2 * seconds + 1)
+    results = {address: [*filter(None, map(found.get, each))] for address, each in targets.items()}
+    return tuple(
+        min(each, key=lambda result: _MOST_ALIVE_FIRST.index(result.outcome))._replace(address=address)
+        for address, each in results.items()
+        if each
+    )
+
+
+def _in_parallel(function: Callable[[str], _Result], keys: Sequence[str], seconds: float) -> dict[str, _Result]:
+    """Return the results that are ready in time. The threads are daemons, because a lookup cannot be interrupted."""
+    results: dict[str, _Result] = {}
+
+    def run(key: str) -> None:
+        results[key] = function(key)
+
+    threads = [Thread(target=run, args=(key,), daemon=True) for key in [*dict.fromkeys(keys)][:_MAX_THREADS]]
+    for thread in threads:
+        thread.start()
+    deadline = time.monotonic() + seconds
+    for thread in threads:
+        thread.join(max(deadline - time.monotonic(), 0))
+    return dict(results)
+
+
+def _look_up(name: str) -> tuple[str, ...] | None:
+    try:
+        found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+    except socket.gaierror:
+        return ()
+    except (OSError, ValueError):
+        return None
+    return tuple(dict.fromkeys(canonical(str(address[0])) for *_, address in found))[:_MAX_ADDRESSES]
+
+
+def _probe(endpoint: str, seconds: float) -> Probe | None:
+    """Return None if this host could not make the attempt, which says nothing about the member."""
+    host, port = split(endpoint)
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    with suppress(OSError, ValueError, OverflowError), socket.socket(family) as connection:
+        socket.inet_pton(family, host.partition("%")[0])  # otherwise `connect` would look up a malformed address
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, PROBE_MSS)
+        connection.setsockopt(*_RECEIVE_ERRORS[family], 1)
+        connection.settimeout(seconds)
+        try:
+            connection.connect((host, int(port)))
+        except TimeoutError:
+            return Probe(endpoint, "timeout")
+        except OSError as error:
+            outcome = _ERRORS.get(error.errno)
+            return outcome and Probe(
+                endpoint, "rejected" if outcome == "refused" and _got_icmp(connection) else outcome
+            )
+        return _handshake(connection, endpoint)
+    return None
+
+
+def _got_icmp(connection: socket.socket) -> bool:
+    """Whether the refusal was an ICMP error. `connect` reports it with the same code as a reset."""
+    connection.setblocking(False)
+    try:
+        connection.recvmsg(0, 0, socket.MSG_ERRQUEUE)
+    except OSError:
+        return False
+    return True
+
+
+def _handshake(connection: socket.socket, endpoint: str) -> Probe:
+    # The certificate is only read: nothing is sent that would need a trusted peer.
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    try:
+        with context.wrap_socket(connection) as secured:
+            validity = certificate_validity(secured.getpeercert(binary_form=True) or b"")
+    except TimeoutError:
+        return Probe(endpoint, "stalled")
+    except OSError:  # an alert, or a server without TLS that closed the connection
+        return Probe(endpoint, "responded")
+    return Probe(endpoint, "responded", *(validity or ()))

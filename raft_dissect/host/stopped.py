@@ -1,0 +1,37 @@
+"""Finds the data directory of a member whose server is not running."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from raft_dissect.disk.host import is_in_use, local_directories
+from raft_dissect.disk.sources import read_small_files
+from raft_dissect.util.addresses import is_place, split
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from raft_dissect.capture.detection.servers import LocalServer
+
+
+def stopped_directories(ports: Collection[int] | None) -> list[str]:
+    """Return the products' Raft directories that belong to a cluster member, and that no process uses.
+
+    With `ports`, the member's address must have one of them. Raises OSError.
+    """
+    found = []
+    for folder in local_directories():
+        own = read_small_files(folder).own
+        is_clustered = own is not None and is_place(own.address)
+        if own and is_clustered and (not ports or split(own.address)[1] in map(str, ports)) and not is_in_use(folder):
+            found.append(folder)
+    return found
+
+
+def uses(server: LocalServer, folder: str) -> bool:
+    """Whether a folder is the Raft directory of a running server."""
+    with suppress(OSError):
+        return server.directory is not None and os.path.samefile(f"/proc/{server.pid}/root{server.directory}", folder)
+    return False

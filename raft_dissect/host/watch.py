@@ -1,0 +1,135 @@
+"""Inspects the host repeatedly in a child process, because the analysis itself runs without root.
+
+The child keeps root to read /proc and the data directory. It takes no input, and ends with its parent. For each round
+it starts another process, which drops root before it resolves names and probes the members.
+"""
+
+from __future__ import annotations
+
+import os
+import select
+import signal
+import socket
+import time
+from contextlib import suppress
+from functools import partial
+from importlib import import_module
+from typing import TYPE_CHECKING, NoReturn
+
+from raft_dissect.capture.host_records import decode_facts, encode_facts
+from raft_dissect.capture.interfaces.namespaces import has_other_network, network_of
+from raft_dissect.capture.interfaces.privileges import drop_privileges
+from raft_dissect.host.inspection import inspections, with_addresses
+from raft_dissect.host.probes import probe, resolve
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from typing_extensions import Self
+
+    from raft_dissect.capture.detection.servers import LocalServer
+    from raft_dissect.host.inspection import Target
+    from raft_dissect.values.host import HostFacts
+
+_PAUSE_SECONDS = 2.0
+_FIRST_SECONDS = 5.0
+"""How long to wait for the first facts of a running server. A hanging file system must not prevent the capture."""
+_EXIT_SECONDS = 0.5
+_IMPORTED_LATER = ("_strptime", "encodings.idna", "ipaddress")
+"""Modules that lookups and probes import lazily. They may be unreadable without root."""
+
+
+class HostWatch:
+    """A running inspection, as a context manager. Create it before root is dropped, and before any thread starts."""
+
+    def __init__(self, target: Target, user: str | None, *, probes: bool = False) -> None:
+        """`user` is as for `drop_privileges`. With `probes`, each round connects to the members."""
+        self._socket, other = socket.socketpair()
+        self._received = b""
+
+        def inspect() -> None:
+            self._socket.close()
+            _inspect_repeatedly(target, other, user, probes)
+
+        with other:
+            self._child = _forked(inspect)
+
+    def wait(self, seconds: float | None = _FIRST_SECONDS) -> HostFacts | None:
+        """Return the next facts; None if there are none within `seconds`, or if the inspection has failed."""
+        while b"\n" not in self._received:
+            if not select.select([self._socket], [], [], seconds)[0] or not (data := self._socket.recv(1 << 16)):
+                return None
+            self._received += data
+        record, _, self._received = self._received.partition(b"\n")
+        try:
+            return decode_facts(record)
+        except ValueError:
+            return None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._socket.close()
+        deadline = time.monotonic() + _EXIT_SECONDS  # the child may be blocked in a file system
+        with suppress(ChildProcessError):
+            while not os.waitpid(self._child, os.WNOHANG)[0] and time.monotonic() < deadline:
+                time.sleep(0.005)
+
+
+def _forked(function: Callable[[], None]) -> int:
+    return os.fork() or _run_and_exit(function)
+
+
+def _run_and_exit(function: Callable[[], None]) -> NoReturn:
+    """Run a child process without the standard streams. After any error, its parent simply receives no facts."""
+    try:
+        null = os.open(os.devnull, os.O_RDWR)
+        for stream in range(3):
+            os.dup2(null, stream)
+        function()
+    finally:
+        os._exit(0)
+
+
+def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None, probes: bool) -> None:
+    for module in _IMPORTED_LATER:
+        import_module(module)
+    pid = None if target.server is None else target.server.pid
+    namespace = pid if pid is not None and has_other_network(pid) else None
+    # Our resolver speaks only for a server that shares our network and our hosts file.
+    resolves = namespace is None and (pid is None or _shares_hosts_file(pid))
+
+    def send(facts: HostFacts, server: LocalServer | None, *, is_first: bool) -> None:
+        drop_privileges(user, is_loaded=True)
+        facts = with_addresses(facts._replace(members=resolve(facts.members)) if resolves else facts, server)
+        if is_first or not probes:
+            parent.sendall(encode_facts(facts) + b"\n")
+        if probes:
+            parent.sendall(encode_facts(facts._replace(probes=probe(facts.members))) + b"\n")
+
+    with network_of(namespace):
+        for number, (facts, server) in enumerate(inspections(target)):
+            has_sent = _run_round(partial(send, facts, server, is_first=not number), parent)
+            if not has_sent or select.select([parent], [], [], _PAUSE_SECONDS)[0]:
+                return
+
+
+def _run_round(send: Callable[[], None], parent: socket.socket) -> bool:
+    """Run a function in another process until it ends, or until the parent leaves. Return whether it has ended."""
+    finished, running = os.pipe()
+    child = _forked(send)
+    os.close(running)
+    has_left = parent.fileno() in select.select([parent.fileno(), finished], [], [])[0]
+    os.close(finished)
+    if has_left:
+        os.kill(child, signal.SIGKILL)
+    os.waitpid(child, 0)
+    return not has_left
+
+
+def _shares_hosts_file(pid: int) -> bool:
+    try:
+        return os.path.samefile("/etc/hosts", f"/proc/{pid}/root/etc/hosts")
+    except OSError:
+        return False

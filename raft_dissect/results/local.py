@@ -1,0 +1,95 @@
+"""The health of one member alone, for monitoring that runs on every host."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.diagnosis.findings import Step
+from raft_dissect.diagnosis.kinds import KINDS
+from raft_dissect.diagnosis.words import server
+from raft_dissect.results.condition import Condition
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts
+    from raft_dissect.cluster.facts.hosts import HostView
+    from raft_dissect.cluster.state.health import HealthState
+    from raft_dissect.results.model import Report
+
+_OWN_SUBJECTS = ("catch_up", "latency", "writes")
+"""Faults that the traffic pins on a server. In a fault of a link, either end may be the healthy one."""
+_UNSEEN = ("dropped", "unreadable")
+_WATCHED_NS = 8_000_000_000
+"""The time without a leader's heartbeats that proves their absence, even in encrypted traffic."""
+
+
+def local_condition(report: Report, conditions: Sequence[Condition]) -> Condition:
+    """Return the condition of the one inspected member; `conditions` are those of the report's clusters."""
+    views = [
+        (facts, view, found)
+        for facts, found in zip(report.all_clusters, conditions, strict=False)
+        for view in facts.hosts
+        if view.server is not None
+    ]
+    if len({view.facts.own for _, view, _ in views}) == 1:
+        return _judged(*max(views, key=lambda each: each[2].leader is not None))
+    if views:
+        return Condition("unknown", None, reason="the capture is from several members", next_step="pass one file")
+    reason = "the local member could not be identified"
+    return Condition("unknown", None, reason=reason, next_step="run `health` without --local")
+
+
+def _judged(facts: ClusterFacts, view: HostView, cluster: Condition) -> Condition:
+    name = view.server
+    assert name is not None
+    steps = [
+        Step(finding.summary, finding.action)
+        for finding in cluster.findings
+        if name in finding.servers and (KINDS[finding.kind].is_direct or KINDS[finding.kind].subject in _OWN_SUBJECTS)
+        if name == finding.servers[0] or KINDS[finding.kind].subject != "catch_up"
+    ]
+    state, what = _state(facts, view, cluster)
+    if state == "healthy" and steps:
+        state = "degraded"
+    if state in ("healthy", "degraded") or steps:
+        step = "; ".join(step.text for step in steps) or None
+    else:
+        step = cluster.next_step if cluster.state == "no_leader" or state == "unknown" else "run `health --probe`"
+    is_said = view.is_stopped or view.is_paused  # by the finding
+    statement = "" if is_said and steps else f"{server(name)} {what}"
+    return cluster._replace(
+        state=state,
+        reason=statement if state == "unknown" else None,
+        next_step=step,
+        remarks=(),
+        local=name,
+        statement=statement,
+    )
+
+
+def _state(facts: ClusterFacts, view: HostView, cluster: Condition) -> tuple[HealthState, str]:
+    own = next(row for row in cluster.table if row.server == view.server)
+    members, term = cluster.members, "" if cluster.term is None else f" (term {cluster.term})"
+    if view.is_stopped or view.is_paused:
+        return "no_leader", "is not running"
+    if own.state == "leader" and members is not None:
+        if members.up < members.needed:
+            return "unknown", "is leader, but no quorum is seen to follow it"
+        if cluster.has_doubts:
+            return "unknown", "is leader, but its latest writes are slow or failing"
+        return "healthy", f"is leader{term}, with a quorum"
+    if cluster.leader is not None and own.state in ("follower", "lagging"):
+        following = f"follows {server(cluster.leader)}{term}"
+        if own.state == "lagging":
+            return "degraded", f"{following}, but is not up to date"
+        if facts.write_doubt is not None:
+            return "unknown", f"{following}, but the latest writes are slow or failing"
+        return "healthy", f"{following}, and keeps up"
+    if view.is_spare and own.state == "running":
+        return "healthy", "is a running spare"
+    is_blind = any(gap.cause in _UNSEEN for gap in facts.leader_unknown[-1:])
+    is_watched = facts.end is not None and facts.end.time_ns - view.first.time_ns >= _WATCHED_NS
+    if cluster.state == "no_leader" or (is_watched and not is_blind):
+        return "no_leader", "follows no leader"
+    return "unknown", "is not seen to follow a leader"
