@@ -1,0 +1,120 @@
+"""Laws that the diagnosis of every stored capture obeys, whatever happened in it."""
+
+from __future__ import annotations
+
+import json
+import random
+from typing import TYPE_CHECKING
+
+import pytest
+
+from tests.drills.truth import Truth
+from tests.support.build import rewriting
+from tests.support.effort import thorough
+from tests.support.paths import PCAPS, ROOT, TEST_DATA
+from tests.support.statements import Statements
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+    from pathlib import Path
+
+_FOLDERS = ("broken", "clients", "content", "drills", "latency", "members", "reported", "situations")
+CAPTURES = sorted(
+    str(path.relative_to(ROOT))
+    for folder in (PCAPS, *(TEST_DATA / name for name in _FOLDERS))
+    for path in folder.rglob("*.pcap*")
+)
+MEMBER_LISTS = {
+    capture: folder / name
+    for capture in CAPTURES
+    if (folder := (ROOT / capture).parent).parent == TEST_DATA / "drills"
+    and (folder / (name := Truth.load(folder).member_list)).is_file()
+}
+_SAMPLE_SIZE = 20
+_LARGE_ID = 2**32
+"""Larger ids can be found in messages by their bytes alone."""
+
+KNOWN_VIOLATIONS = json.loads((TEST_DATA / "known_violations.json").read_text())
+"""By law and capture: how the diagnosis still breaks it. An entry fails as soon as it is no longer true."""
+
+
+def cases(law: str, captures: Sequence[str] = CAPTURES) -> list[object]:
+    """Every capture in thorough runs, and otherwise a sample that differs for each law."""
+    sample = random.Random(law).sample(list(captures), min(_SAMPLE_SIZE, len(captures)))
+    marks = {capture: [] if capture in sample else [thorough] for capture in captures}
+    for capture, reason in KNOWN_VIOLATIONS.get(law, {}).items():
+        marks[capture].append(pytest.mark.xfail(reason=reason, raises=AssertionError, strict=True))
+    return [pytest.param(capture, marks=marks[capture]) for capture in captures]
+
+
+def stated(blocks: Sequence[rewriting.Block], path: Path, *options: str) -> Statements:
+    """The file stays in the test's folder, so that a failure can be examined."""
+    return Statements(rewriting.write(blocks, path.with_suffix(".pcapng")), *options)
+
+
+def assert_vaguer(poorer: Statements, richer: Statements) -> None:
+    assert not (unsupported := list(poorer.unsupported_by(richer))), " | ".join(unsupported)
+    assert poorer.state in ("unknown", richer.state)
+
+
+def assert_renamed(before: Statements, after: Statements, rename: Callable[[str], str]) -> None:
+    expected, found = before.outline(rename), after.outline()
+    assert found == expected, f"lost {list(expected - found)}, new {list(found - expected)}"
+
+
+@pytest.mark.parametrize("capture", cases("prefix"))
+def test_the_whole_capture_repeats_or_refines_what_a_prefix_says(capture, tmp_path):
+    blocks, chance = rewriting.read(ROOT / capture), random.Random(capture)
+    whole, (first, last) = stated(blocks, tmp_path / "whole"), rewriting.span(blocks)
+    for share in (chance.uniform(0.2, 0.55), chance.uniform(0.55, 0.9)):
+        length = int(share * (last - first))
+        prefix = stated(rewriting.prefix(blocks, first + length), tmp_path / "prefix")
+        unsupported = " | ".join(prefix.unsupported_by(whole))
+        assert not unsupported, f"the first {length / 1e9:.1f} s give {unsupported}"
+
+
+@pytest.mark.parametrize("capture", cases("drops"))
+def test_dropped_packets_only_make_the_verdict_vaguer(capture, tmp_path):
+    blocks, chance = rewriting.read(ROOT / capture), random.Random(capture)
+    first, last = rewriting.span(blocks)
+    length = int(chance.uniform(0.05, 0.3) * (last - first))
+    begin = min(chance.randint(first, last), last - length)
+    poorer = stated(rewriting.with_drops(blocks, begin, begin + length), tmp_path / "drops")
+    assert_vaguer(poorer, stated(blocks, tmp_path / "whole"))
+
+
+@pytest.mark.parametrize("capture", cases("member list", list(MEMBER_LISTS)))
+def test_without_the_member_list_the_verdict_is_only_vaguer(capture):
+    assert_vaguer(Statements(ROOT / capture), Statements(ROOT / capture, "--members", str(MEMBER_LISTS[capture])))
+
+
+@pytest.mark.parametrize("capture", cases("keys", [capture for capture in CAPTURES if ".dsb." in capture]))
+def test_without_the_keys_the_verdict_is_only_vaguer(capture, tmp_path):
+    blocks = rewriting.read(ROOT / capture)
+    poorer, richer = stated(rewriting.without_keys(blocks), tmp_path / "encrypted"), stated(blocks, tmp_path / "whole")
+    assert richer.ids > poorer.ids
+    assert_vaguer(poorer, richer)
+
+
+@pytest.mark.parametrize("capture", cases("permutation"))
+def test_permuting_addresses_and_ids_permutes_the_verdict(capture, tmp_path):
+    blocks = rewriting.read(ROOT / capture)
+    whole, hosts = stated(blocks, tmp_path / "whole"), sorted(rewriting.hosts(blocks))
+    new_hosts = {}
+    for length in set(map(len, hosts)):
+        new_hosts |= _rotation([host for host in hosts if len(host) == length])
+    new_ids = _rotation(sorted(id_ for id_ in whole.ids if id_ > _LARGE_ID))
+    permuted = stated(rewriting.renamed(blocks, new_hosts, new_ids), tmp_path / "permuted")
+    names = new_hosts | {str(old): str(new) for old, new in new_ids.items()}
+    assert_renamed(whole, permuted, lambda name: names.get(name, name))
+
+
+@pytest.mark.parametrize("capture", cases("IPv6"))
+def test_ipv6_gives_the_verdict_of_ipv4(capture, tmp_path):
+    blocks = rewriting.read(ROOT / capture)
+    before, after = stated(blocks, tmp_path / "ipv4"), stated(rewriting.over_ipv6(blocks), tmp_path / "ipv6")
+    assert_renamed(before, after, rewriting.ipv6_host)
+
+
+def _rotation(items):
+    return dict(zip(items, [*items[1:], *items[:1]], strict=True))
