@@ -130,9 +130,10 @@ def main() -> None:
     head = "capture", "packets", "command", "CPU s", "peak MB", "compared with", "ratio", "goal"
     command = f"python benchmarks/goals.py --rounds {options.rounds} --max-scale {options.max_scale:g}"
     command = " ".join([command, "--ours compiled=PYTHON", *options.captures])
-    text = f"    {command}\n\n{machine([form])}\n\n{table(head, rows)}"
-    print(text)
+    text = f"    {command}\n\n{table(head, rows)}"
+    print(f"{machine([form])}\n\n{text}")
     if options.write_docs:
+        write("machine", f"{machine([form])}\n")
         write("goals", text)
 
 

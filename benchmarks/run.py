@@ -52,6 +52,8 @@ class _Bench:
             Measured(*self._measure(name, scale, [readers.baseline(), *ours]), *self._measure(name, scale / 3, ours))
             for name in self._options.captures or [name for name in CAPTURES if name != _FEW]
         ]
+        if len(self._forms) == 1:
+            return tables.of_captures(measured, self._forms[0])
         return "\n".join(f"{form.label}:\n\n{tables.of_captures(measured, form)}" for form in self._forms)
 
     def readers(self) -> str:
@@ -73,23 +75,23 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("captures", nargs="*", metavar="CAPTURE", help=f"of {', '.join(CAPTURES)}; all by default")
     parser.add_argument("--captures", action="store_true", dest="of_captures", help="our commands on every capture")
     parser.add_argument("--readers", action="store_true", dest="of_readers", help="every reader on a small capture")
-    parser.add_argument("--scale", type=float, default=3, help="of the captures; 3 by default")
+    parser.add_argument("--scale", type=float, default=3, help="size of the captures (default: 3)")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument(
         "--patience",
         type=int,
         default=900,
         metavar="SECONDS",
-        help="of CPU time after which a reader is stopped; 900 by default",
+        help="CPU time after which a reader is stopped (default: 900)",
     )
     parser.add_argument(
         "--ours",
         action="append",
         default=[],
         metavar="LABEL=PYTHON",
-        help="measure raft_dissect as it is installed for this interpreter; this checkout by default",
+        help="measure the installation of this interpreter; repeatable (default: this checkout)",
     )
-    parser.add_argument("--directory", type=Path, help="where to make the captures; they are kept there")
+    parser.add_argument("--directory", type=Path, help="keep the generated captures here")
     parser.add_argument("--write-docs", action="store_true", help=f"write the results into docs/{PAGE.name}")
     return parser
 
@@ -154,9 +156,10 @@ def main() -> None:
             "readers": bench.readers,
         }
         for part in chosen:
-            text = f"    {_command(options, part)}\n\n{machine(forms)}\n\n{parts[part]()}"
-            print(text, flush=True)
+            text = f"    {_command(options, part)}\n\n{parts[part]()}"
+            print(f"{machine(forms)}\n\n{text}", flush=True)
             if options.write_docs:
+                write("machine", f"{machine(forms)}\n")
                 write(part, text)
 
 
