@@ -25,5 +25,6 @@ apt_get install gcc libc6-dev pkg-config iproute2 iptables tcpdump libraft-dev l
 .venv/bin/pip install --quiet --no-compile -e '.[test]' &
 pip_job=$!
 apt_get install tshark tmux procps
+apt_get install --no-install-recommends golang-go golang-github-canonical-go-dqlite-dev openssl || true
 apt_get install chromium chromium-driver || true
 wait "$pip_job"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import os
 import signal
+from itertools import compress
 from typing import TYPE_CHECKING
 
 import pytest
@@ -13,6 +14,7 @@ from hypothesis import HealthCheck, settings
 from tests.support.captures import RUNS
 from tests.support.drive.browser import Browser
 from tests.support.effort import EVERY
+from tests.support.tiers import SlowListWriter, quick_tier, slow_tests
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
@@ -22,7 +24,23 @@ settings.register_profile("every", deadline=None, max_examples=3000, suppress_he
 settings.load_profile("every" if EVERY else "sample")
 
 
-def pytest_configure() -> None:
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--quick", action="store_true", help="omit slow tests, and all but the first variants of the rest")
+    parser.addoption("--update-slow", action="store_true", help="update tests/slow.txt; requires an idle machine")
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
+    """Start one more worker than there are cores, because the tests of clusters, terminals and the browser mostly wait.
+
+    None leaves the choice to xdist.
+    """
+    if config.getoption("quick") or "PYTEST_XDIST_AUTO_NUM_WORKERS" in os.environ:
+        return None
+    return (os.cpu_count() or 1) + 1
+
+
+def pytest_configure(config: pytest.Config) -> None:
     """Give subprocesses a normal environment.
 
     A shell that runs the suite in the background makes them ignore SIGINT. Without cached bytecode, each would spend
@@ -32,6 +50,8 @@ def pytest_configure() -> None:
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
+    if config.getoption("update_slow") and not hasattr(config, "workerinput"):
+        config.pluginmanager.register(SlowListWriter())
 
 
 @pytest.fixture(scope="session")
@@ -43,18 +63,24 @@ def browser() -> Iterator[Browser]:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect thorough tests unless every variant is requested, and group the tests of a capture on one worker.
+    """Select the tests of the requested tier, and group the tests of a capture on one worker.
 
     Each capture is then read and analysed once, and cached by `tests/support/captures.py`. Browser tests share a worker
     for the same reason.
     """
     if not EVERY:
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("thorough")])
-        items[:] = [item for item in items if not item.get_closest_marker("thorough")]
+        _keep(config, items, [not item.get_closest_marker("thorough") for item in items])
+    if config.getoption("quick"):
+        _keep(config, items, quick_tier([item.nodeid for item in items], slow_tests()))
     for item in items:
         group = "browser" if "browser" in getattr(item, "fixturenames", ()) else _run_of(item)
         if group is not None:
             item.add_marker(pytest.mark.xdist_group(group))
+
+
+def _keep(config: pytest.Config, items: list[pytest.Item], chosen: list[bool]) -> None:
+    config.hook.pytest_deselected(items=[item for item, is_chosen in zip(items, chosen, strict=True) if not is_chosen])
+    items[:] = compress(items, chosen)
 
 
 def _run_of(item: pytest.Item) -> str | None:

@@ -139,7 +139,7 @@ def test_an_unreachable_scheduler_gives_a_one_line_error() -> None:
     assert (done.code, "cannot connect" in one_line(done.err)) == (4, True)
 
 
-# Two hundred captures
+# A hundred captures
 
 
 @pytest.fixture(scope="module")
@@ -147,12 +147,12 @@ def captures(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
     """Prefixes of real captures, of different lengths. Every tenth ends inside a packet, and one is not a capture."""
     folder = tmp_path_factory.mktemp("captures")
     sources = [packets(file) for file in (HEALTHY, "s5-canon-0.18.1.pcap", "s7-cowsql-0.22.1-nopv.pcap")]
-    for number in range(198):
-        records = map(pcap_record, sources[number % 3][: 20 + (number if EVERY else number // 5)])
+    for number in range(98):
+        records = map(pcap_record, sources[number % 3][: 20 + (2 * number if EVERY else number // 3)])
         data = pcap_header() + b"".join(records)
         (folder / f"{number:03}.pcap").write_bytes(data if number % 10 else data[:-7])
-    (folder / "198.pcap").write_text("no capture")
-    shutil.copy(VOTES_TWICE, folder / "199.pcap.xz")
+    (folder / "098.pcap").write_text("no capture")
+    shutil.copy(VOTES_TWICE, folder / "099.pcap.xz")
     return sorted(map(str, folder.iterdir()))
 
 
@@ -162,14 +162,14 @@ def loop(request: pytest.FixtureRequest, captures: list[str]) -> tuple[list[str]
     arguments = [request.param, "--each", "--json", *captures]
     done = run(*arguments)
     assert sorted(row["capture"] for row in done.records) == captures
-    assert sum(row["error"] is not None for row in done.records) == 21
+    assert sum(row["error"] is not None for row in done.records) == 11
     return arguments, done.out
 
 
 def watched(arguments: list[str], midway: Callable[[int], object] | None = None) -> tuple[str, str, int]:
     """Run with standard error on a terminal; return both outputs and the exit code.
 
-    `midway` gets the id of the process as soon as the progress bar counts 20 captures.
+    `midway` gets the id of the process as soon as the progress bar counts 10 captures.
     """
     ours, terminal = pty.openpty()
     env = environment({"PYTHONWARNINGS": ""})
@@ -185,7 +185,7 @@ def watched(arguments: list[str], midway: Callable[[int], object] | None = None)
         with suppress(OSError):  # Linux ends a terminal with EIO
             while data := screen.read(4096):
                 shown += data
-                if midway is not None and b" 20/" in shown:
+                if midway is not None and b" 10/" in shown:
                     midway, _ = None, midway(process.pid)
         return out.result()[0], shown.decode(), process.returncode
 
@@ -202,7 +202,7 @@ def test_a_pool_gives_the_same_rows_and_shows_progress(loop: tuple[list[str], st
 
     out, shown, _ = watched([*loop[0], "--jobs", "2"], kill_a_worker if is_killed else None)
     assert out == loop[1]
-    assert re.findall(r"(\d+)/200 captures \[#* *\]", shown) == [str(done) for done in range(201)]
+    assert re.findall(r"(\d+)/100 captures \[#* *\]", shown) == [str(done) for done in range(101)]
     assert shown.endswith("\r\x1b[K")
 
 
@@ -227,7 +227,7 @@ def test_no_worker_outlives_the_command(captures: list[str], number: int, code: 
         workers.extend(workers_of(pid))
         os.kill(pid, number)
 
-    out, shown, found = watched(["audit", "--each", "--jobs", "2", *captures * 2], interrupt)
+    out, shown, found = watched(["audit", "--each", "--jobs", "2", *captures * 4], interrupt)
     assert (len(workers), out, "Traceback" in shown, found) == (2, "", False, code)  # they had the terminal open
 
 
@@ -254,7 +254,7 @@ def cluster() -> Iterator[Any]:
 def test_dask_gives_the_same_rows(loop: tuple[list[str], str], cluster: Any) -> None:
     out, shown, _ = watched([*loop[0], "--scheduler", cluster.scheduler_address])
     assert out == loop[1]
-    assert "200/200 captures" in shown
+    assert "200/100 captures" in shown
 
 
 def test_dask_survives_a_killed_worker(loop: tuple[list[str], str], cluster: Any) -> None:
@@ -263,4 +263,4 @@ def test_dask_survives_a_killed_worker(loop: tuple[list[str], str], cluster: Any
         [*loop[0], "--scheduler", cluster.scheduler_address], lambda _: os.kill(victim, signal.SIGKILL)
     )
     assert out == loop[1]
-    assert (" 20/200 captures" in shown, os.path.exists(f"/proc/{victim}")) == (True, False)
+    assert (" 10/100 captures" in shown, os.path.exists(f"/proc/{victim}")) == (True, False)

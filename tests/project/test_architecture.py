@@ -75,6 +75,7 @@ def test_no_test_file_is_imported() -> None:
     importing = [
         f"{path.relative_to(ROOT)} imports {node.module}"
         for path in (ROOT / "tests").rglob("*.py")
+        if re.search(r"(?<!def )\btest_", path.read_text())  # parsing every file takes seconds
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.ImportFrom) and any(".test_" in f"{node.module}.{name.name}" for name in node.names)
     ]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+
 import pytest
 
 from tests.support.rig.needs import missing
@@ -13,6 +15,8 @@ def needs_clusters() -> pytest.MarkDecorator:
 
 
 def skip_module(reason: str) -> None:
-    """Skip a module if something is missing. This is not a failure in CI, where installing it would take too long."""
+    """Skip a module if something is missing. In CI, which installs everything, that is a failure."""
+    if reason and os.environ.get("CI"):
+        pytest.fail(reason)
     if reason:
         pytest.skip(reason, allow_module_level=True)
