@@ -38,7 +38,7 @@ from raft_dissect.cluster.state.server_states import StateReader
 from raft_dissect.cluster.state.visibility import Visibility
 from raft_dissect.cluster.state.writes import with_writes
 from raft_dissect.cluster.tail import tail_since
-from raft_dissect.cluster.timing import timing
+from raft_dissect.cluster.timing import SLOWEST, timing
 from raft_dissect.values import (
     Diagnostic,
     HostNotice,
@@ -276,7 +276,10 @@ class Analysis:
         unproven = [failure for failure in unreached if failure.kind in _NO_ANSWER] if self.paths.are_one_way else []
         is_led = bool(leaderships) and leaderships[-1].ended_by == "capture_end"
         unread = [*self.unread.facts(end_ns)]
-        visibility = Visibility(servers, traffic, elections, unseen, paths, timeout.seconds, leaderships, unread)
+        pause_ns = timing(SLOWEST).pause_ns if timeout.at_most is None else 0
+        visibility = Visibility(
+            servers, traffic, elections, unseen, paths, timeout.seconds, leaderships, unread, pause_ns
+        )
         until = None if is_led else end
         gaps = self._leaderless.facts(
             leader_terms, elections, until, visibility.cause, visibility.depends, changed_ns, unreached
@@ -298,6 +301,7 @@ class Analysis:
             self.replication.silences.facts(self.servers.identified),
             paths=paths,
             unreached=tuple([failure for failure in unreached if failure not in unproven]) if unproven else unreached,
+            unresolved=self.reach.unresolved(self.paths.history.name_at),
             one_way=bool(unproven),
             end=end,
             incompatible=incompatibilities(self.servers.all(), traffic) if counted else (),

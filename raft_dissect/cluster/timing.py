@@ -11,6 +11,8 @@ from raft_dissect.cluster.leadership.timeouts import DQLITE, MAX_HEARTBEATS
 from raft_dissect.util.units import SECOND_NS
 
 _DEFAULT_HEARTBEAT_NS = SECOND_NS // 2
+SLOWEST = 30.0
+"""The election timeout in seconds with a network latency setting of 2 s. Assume it until heartbeats rule it out."""
 
 
 class Timing(NamedTuple):

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.addressing import closed_ports, conflicts
+from raft_dissect.cluster.state.addressing import conflicts
+from raft_dissect.cluster.state.down import closed_port
 from raft_dissect.cluster.state.moves import moves
-from raft_dissect.diagnosis.findings import Finding
+from raft_dissect.cluster.state.quorum import quorum
+from raft_dissect.cluster.thresholds import RECENT_NS
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
 from raft_dissect.diagnosis.words import SAFE_RESTART, capital, listed, seconds_between, server, servers
 from raft_dissect.util.units import duration
 
@@ -21,7 +24,17 @@ def address_conflicts(facts: ClusterFacts, evidence: Evidence) -> Iterator[Findi
     """Yield the servers whose IP address another host has claimed."""
     for conflict in conflicts(facts, evidence):
         name, changes = server(conflict.server), conflict.changes
-        if len(changes) > 1:
+        if conflict.holder is not None:
+            text = (
+                f"The address of {name} is on the host of {server(conflict.holder)}: {conflict.host} has that host's "
+                f"MAC address ({conflict.macs[0]}), and refuses connections."
+            )
+        elif not changes:
+            text = (
+                f"Several hosts claim the address of {name}: {conflict.host} sends from MAC address "
+                f"{conflict.macs[0]}, but the responses go to {conflict.macs[1]}, and its connections fail."
+            )
+        elif len(changes) > 1:
             text = (
                 f"Several hosts claim the address of {name}: {conflict.host} changed {len(changes)} times between the "
                 f"MAC addresses {listed(conflict.macs)}, and its connections failed."
@@ -46,19 +59,19 @@ def address_conflicts(facts: ClusterFacts, evidence: Evidence) -> Iterator[Findi
 def closed_listeners(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
     """Yield the running servers that refuse new connections."""
     moved = {found.name for found, _ in moves(facts)}
-    for closed in closed_ports(facts, evidence):
-        if closed.server not in moved:
-            name = server(closed.server)
+    for refusing in dict.fromkeys(failure.receiver for failure in facts.unreached if failure.kind == "refused"):
+        if refusing not in moved and (first := closed_port(refusing, evidence)):
+            name, last = server(refusing), evidence.at_port(refusing, "refused").last_until(evidence.end.time_ns)
             yield Finding(
                 severity="warning",
                 kind="not_listening",
                 text=f"{capital(name)} has refused new connections for "
-                f"{duration(seconds_between(closed.first, evidence.end))}, although its established connections work. "
+                f"{duration(seconds_between(first, evidence.end))}, although its established connections work. "
                 "A new leader could not reach it.",
                 advice=f"Run `ss -tlnp` on the host of {name}. If it is listening, look for a firewall rule that "
                 f"resets connections; otherwise it needs a restart. {SAFE_RESTART}",
-                servers=(closed.server,),
-                evidence=(closed.first, closed.last),
+                servers=(refusing,),
+                evidence=(first, last or first),
             )
 
 
@@ -98,4 +111,26 @@ def translated_sources(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
             advice="Handshakes identify the senders: run `live --process` until the servers reconnect.",
             servers=tuple(never_seen),
             evidence=(),
+        )
+
+
+def unresolved_addresses(facts: ClusterFacts) -> Iterator[Finding]:
+    """Yield a note for the addresses that the servers keep asking for in vain, if a member may be out of sight."""
+    end = facts.end
+    if end is None or not facts.unresolved:
+        return
+    members = quorum(facts, end)
+    current = [lost for lost in facts.unresolved if end.time_ns - lost.last.time_ns <= RECENT_NS]
+    missing = {absence.server for absence in members.missing}
+    if current and not (members.shows_all and all(name in missing or facts.last_seen(name) for name in members.voters)):
+        hosts = listed(sorted({lost.address for lost in current})[:MAX_SEPARATE_FINDINGS])
+        askers = tuple(dict.fromkeys(lost.sender for lost in current))
+        yield Finding(
+            severity="note",
+            kind="unresolved_address",
+            text=f"Nothing responds at {hosts}: the ARP requests or neighbour solicitations of {servers(askers)} get "
+            "no reply. The capture does not show whether that is a member's address.",
+            advice=f"If a member uses {hosts}, check its host and its address. --members identifies it.",
+            servers=(),
+            evidence=tuple(sorted(lost.place for lost in current))[:10],
         )

@@ -63,7 +63,7 @@ def moved(facts: ClusterFacts) -> Iterator[Finding]:
 
 def readdressed(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
     """Yield the unreachable servers whose MAC address now has another IP address that connects to the cluster."""
-    for change in address_changes(facts, evidence):
+    for change in (change for change in address_changes(facts, evidence) if change.is_proven):
         name, old = change.lost.receiver, change.lost.address
         yield Finding(
             "problem",

@@ -274,7 +274,15 @@ KINDS: dict[str, Kind] = {
     "address_conflict": Kind(
         "another host claims a server's IP address",
         None,
-        ("server_moved", "server_unresponsive", "connections_lost", "peers_down", "no_leader", *_ABSENCE_EFFECTS),
+        (
+            "server_moved",
+            "server_unresponsive",
+            "connections_lost",
+            "peers_down",
+            "no_leader",
+            "lagging_follower",
+            *_ABSENCE_EFFECTS,
+        ),
         tracks_end=True,
         evidence_detector=addresses.address_conflicts,
         topics=("addresses",),
@@ -282,9 +290,10 @@ KINDS: dict[str, Kind] = {
     "not_listening": Kind(
         "a running server refuses new connections",
         None,
-        ("failed_connections",),
+        ("server_unresponsive", *_ABSENCE_EFFECTS),
         tracks_end=True,
         evidence_detector=addresses.closed_listeners,
+        remedy=Step("is not listening", "run `ss -tlnp` on its host"),
         topics=("addresses", "logs"),
     ),
     "connections_dropped": Kind(
@@ -314,7 +323,7 @@ KINDS: dict[str, Kind] = {
     "server_moved": Kind(
         "a server's address changed, and the leader still uses the old one",
         identity.moved,
-        (*_ABSENCES, *_ABSENCE_EFFECTS),
+        (*_ABSENCES, "lagging_follower", *_ABSENCE_EFFECTS),
         tracks_end=True,
         evidence_detector=identity.readdressed,
         topics=("membership",),
@@ -535,11 +544,19 @@ KINDS: dict[str, Kind] = {
         headline="an upgrade is incomplete",
     ),
     "peers_down": Kind(
-        "a server sees no leader and cannot reach several peers",
+        "a server cannot reach its peers, and the fault may be its own",
         peers.peers_down,
         (*_ABSENCES, *_ABSENCE_EFFECTS),
         tracks_end=True,
         topics=("quorum", "logs"),
+        isolates=True,
+    ),
+    "no_election": Kind(
+        "the servers run and know no leader, but none requests votes",
+        None,
+        tracks_end=True,
+        evidence_detector=leadership.no_election,
+        topics=("quorum", "membership"),
         isolates=True,
     ),
     "leader_silent": Kind(
@@ -583,6 +600,18 @@ KINDS: dict[str, Kind] = {
         ("one_sided", "unseen_leader"),
         of_capture=True,
         evidence_detector=addresses.translated_sources,
+        topics=("addresses",),
+    ),
+    "member_list_mismatch": Kind(
+        "the member list cannot be used, or differs from the servers in the capture",
+        knowledge.member_list_mismatch,
+        of_capture=True,
+        topics=("membership",),
+    ),
+    "unresolved_address": Kind(
+        "nothing responds at an address that the servers ask for, which may be a member's",
+        addresses.unresolved_addresses,
+        of_capture=True,
         topics=("addresses",),
     ),
     "one_sided": Kind(

@@ -7,15 +7,24 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.state.moves import old_names
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.visibility import unseen_leaders
-from raft_dissect.diagnosis.words import server, servers
+from raft_dissect.diagnosis.words import listed, server, servers
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.cluster.facts import ClusterFacts
+    from raft_dissect.cluster.facts import ClusterFacts, ListProblem
 
 _MIN_REQUESTS = 3
 """Minimum number of unanswered requests that indicates missing responses."""
+_SAVE_AGAIN = "Save the current list of this cluster's members, and pass it with --members."
+_UNUSED_LIST: dict[ListProblem, tuple[str, str]] = {
+    "no_roles": ("it has no roles", "Save the member list with its roles."),
+    "no_voters": ("it has no voter", _SAVE_AGAIN),
+    "unresolved": ("its DNS names cannot be matched to addresses", "Replace the names in the list by IP addresses."),
+    "other_cluster": ("none of its members is in the capture, so it may belong to another cluster", _SAVE_AGAIN),
+    "outdated": ("it is out of date, because it omits the leader or lists a follower as a spare", _SAVE_AGAIN),
+}
+"""For each reason to ignore a member list: the reason in words, and the advice."""
 
 
 def begun_midway(facts: ClusterFacts) -> Iterator[Finding]:
@@ -88,3 +97,23 @@ def requests_are_missing(facts: ClusterFacts) -> Iterator[Finding]:
         names,
         (first,),
     )
+
+
+def member_list_mismatch(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report a member list that cannot be used, or that differs from the servers in the capture."""
+    mismatch = facts.list_mismatch
+    if mismatch is None:
+        return
+    if mismatch.problem is not None:
+        reason, advice = _UNUSED_LIST[mismatch.problem]
+        text = f"The member list is not used: {reason}."
+    elif mismatch.unresolved:
+        text = (
+            f"Some listed members are not in the capture, and it does not show which of {listed(mismatch.unresolved)} "
+            "they are."
+        )
+        advice = "Check that each name resolves to the right address on every member, with `getent hosts NAME`."
+    else:
+        text = f"The member list does not include {servers(mismatch.unlisted)}."
+        advice = "Check whether the list is out of date. A removed member, or one behind NAT, is not listed either."
+    yield Finding("note", "member_list_mismatch", text, advice, (), (mismatch.place,) if mismatch.place else ())

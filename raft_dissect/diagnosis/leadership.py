@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raft_dissect.cluster.facts import ClusterFacts, Election, Leadership, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
 
 _REFUSED_ROUNDS = 3
 """Minimum number of rounds without a granted vote for a candidate to be reported."""
@@ -185,3 +186,35 @@ def frequent_leader_changes(facts: ClusterFacts) -> Iterator[Finding]:
         tuple(leadership.first for leadership in leaderships[1:11]),
         ended=last_unless_recurring([leadership.first for leadership in leaderships[1:]], facts.end),
     )
+
+
+def no_election(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
+    """Report a server that knows no leader and sees no election, while its running peers keep asking it for one.
+
+    A spare knows no leader either, but then some other member names one, and nobody needs to keep asking.
+    """
+    names = [known.name for known in facts.servers]
+    if not facts.estimated or facts.absences or any(known.first_seen for known in facts.servers):
+        return
+    if evidence.clients or any(evidence.at_port(name, "led").first_from(evidence.since_ns) for name in names):
+        return
+    end_ns, timing = evidence.end.time_ns, facts.timing
+    for name in names:
+        answers = evidence.at_port(name, "leaderless")
+        first, last = answers.first_from(evidence.since_ns), answers.last_until(end_ns)
+        if first is None or last is None or last.time_ns - first.time_ns < timing.campaign_ns:
+            continue
+        peers = [peer for peer in names if peer != name]
+        recently_ns = end_ns - timing.campaign_ns
+        if peers and all(evidence.at_port(name, "greeted", peer).first_from(recently_ns) for peer in peers):
+            yield Finding(
+                severity="problem",
+                kind="no_election",
+                text=f"{capital(server(name))} has known no leader for {duration(seconds_between(first, evidence.end))}"
+                f", and no election takes place: {servers(peers)} keep{'s' * (len(peers) == 1)} looking for one too, "
+                "but no server requests votes.",
+                advice="Check with `raft-dissect disk` that the stored configuration has voters, and that they run. "
+                "Only a voter starts an election.",
+                servers=(name,),
+                evidence=(first, last),
+            )

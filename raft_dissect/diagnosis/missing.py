@@ -156,7 +156,10 @@ def _gone(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
     if observers:
         evidence += f" from {servers(observers)}"
     if any(failure.kind == "unresolved" for failure in failures):
-        evidence += ", and ARP requests get no reply"
+        requests = (
+            "neighbour solicitations" if any(failure.address.count(":") > 1 for failure in failures) else "ARP requests"
+        )
+        evidence += f", and {requests} get no reply"
     if router := next((failure.by for failure in failures if failure.kind == "unreachable" and failure.by), None):
         evidence += f", and {router} reports it unreachable (ICMP)"
     if absence.ended is not None:
@@ -208,6 +211,12 @@ def _unresponsive(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
     if absence.evidence == "campaign":
         return _not_following(facts, absence)
     evidence, name = f"it {'did' if absence.ended else 'does'} not respond", server(absence.server)
+    if absence.causes == ("address_changed",):
+        return f"{evidence} at its address", f"Check the address of {name}."
+    if absence.causes == ("not_listening",):
+        return f"{evidence}, and refuses new connections", f"Run `ss -tlnp` on the host of {name}."
+    if "host_gone" not in absence.causes and "link_blocked" not in absence.causes and absence.causes:
+        return f"{evidence}, although its host receives the requests", f"Check the process and the log of {name}."
     if facts.sees_tcp:
         return (
             f"{evidence}, and the capture cannot show whether its process or the network failed",

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.health import health
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
-from raft_dissect.diagnosis.missing import STATES
+from raft_dissect.diagnosis.missing import STATES, seconds_of
 from raft_dissect.diagnosis.words import bring_back, capital, seconds_between, server, servers
 from raft_dissect.util.units import duration
 
@@ -22,14 +22,18 @@ def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
     missing = [absence for absence in facts.absences if absence.ended is None and absence.server != facts.vantage]
     names = tuple(absence.server for absence in missing)
     blocked = _blocked_peers(facts, names) if missing else ()
-    if found.leader is not None or found.state == "no_leader" or len(names + blocked) < (2 if facts.confirmed else 1):
+    isolated = [absence for absence in missing if absence.evidence == "isolated"]
+    if found.leader is not None and isolated:
+        yield _unanswered(facts, isolated)
+    least = 2 if facts.confirmed and not isolated else 1
+    if found.leader is not None or found.state == "no_leader" or len(names + blocked) < least:
         return
     observers = _observers(facts, names)
     links = f", and the link to {servers(blocked)} is blocked" if blocked else ""
     hedge = "" if facts.confirmed else " No Raft traffic was seen, so these hosts are only assumed to be a cluster."
     advice = f"{capital(bring_back(found.members._replace(missing=tuple(missing))))}."
     if blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in missing):
-        own = f"the link and the firewall of {servers(observers)}" if observers else "the network"
+        own = _own_side(observers)
         advice = f"Check {own} first, then {servers(names)}. The others may have a leader that this capture cannot see."
     yield Finding(
         severity="problem" if len(names + blocked) > 1 else "warning",
@@ -44,6 +48,9 @@ def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
 def past_silences(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield the latest ended periods without a visible leader that no missing server or failed link explains."""
     gaps = [gap for gap in facts.leader_unknown if gap.cause in ("one_place", "voter_has_leader")]
+    past = (absence for absence in facts.absences if absence.evidence == "isolated" and absence.ended)
+    if while_led := [absence for absence in past if not any(absence.overlaps(gap.first, gap.last) for gap in gaps)]:
+        yield _unanswered(facts, while_led)
     for gap in gaps[-MAX_SEPARATE_FINDINGS:]:
         before, after = facts.leader_at(gap.first), facts.leader_at(gap.last)
         if before is None or after is None or gap.first.file != gap.last.file:
@@ -66,17 +73,37 @@ def _is_outage(facts: ClusterFacts, gap: LeaderUnknown) -> bool:
 def _isolated(facts: ClusterFacts, gap: LeaderUnknown, missing: Sequence[Absence]) -> Finding:
     names = tuple(dict.fromkeys(absence.server for absence in missing))
     observers = _observers(facts, names)
-    own = f"the link and the firewall of {servers(observers)}" if observers else "the network"
     return Finding(
         severity="warning",
         kind="peers_down",
         text=f"No leader was visible {_where(facts)} for {duration(seconds_between(gap.first, gap.last))}: "
         f"{describe(list({absence.server: absence for absence in missing}.values()), is_ongoing=False)}.",
-        advice=f"Check {own} first, then {servers(names)}.",
+        advice=f"Check {_own_side(observers)} first, then {servers(names)}.",
         servers=(*observers, *names),
         evidence=tuple(sorted(absence.place for absence in missing))[:10],
         ended=gap.last,
     )
+
+
+def _unanswered(facts: ClusterFacts, missing: Sequence[Absence]) -> Finding:
+    """Describe a loss of contact that did not hide the leader. The absences are all ongoing, or have all ended."""
+    names, ended = tuple(dict.fromkeys(absence.server for absence in missing)), missing[-1].ended
+    observers = _observers(facts, names)
+    longest = max(seconds_of(facts, absence) for absence in missing)
+    return Finding(
+        severity="warning",
+        kind="peers_down",
+        text=f"No response {'arrived' if ended else 'has arrived'} from {servers(names)} for {duration(longest)}: no "
+        "other host responded either, so the fault may be on either side.",
+        advice=f"Check {_own_side(observers)} first, then {servers(names)}.",
+        servers=(*observers, *names),
+        evidence=tuple(sorted(absence.place for absence in missing))[:10],
+        ended=ended,
+    )
+
+
+def _own_side(observers: Sequence[ServerName]) -> str:
+    return f"the link, the firewall and the listening address of {servers(observers)}" if observers else "the network"
 
 
 def _silent_leader(gap: LeaderUnknown, before: ServerName, after: ServerName) -> Finding:
@@ -112,14 +139,20 @@ def _observers(facts: ClusterFacts, missing: Sequence[ServerName]) -> tuple[Serv
     senders = (
         failure.sender for failure in facts.unreached if failure.receiver in missing and failure.sender not in missing
     )
-    return tuple(dict.fromkeys(senders))
+    # Without a failure of TCP, the unanswered requests are those of the only server that still sends.
+    sending = (known.name for known in facts.servers if known.last_seen and known.name not in missing)
+    return tuple(dict.fromkeys(senders)) or tuple(sending)[:1]
 
 
 def describe(missing: Sequence[Absence], *, is_ongoing: bool = True) -> str:
     """Describe missing servers, such as "servers 1 and 2 are down, and server 3 is hung"."""
     by_state: dict[str, list[ServerName]] = {}
     for absence in sorted(missing, key=lambda absence: str(absence.server)):
-        state = "unreachable" if absence.evidence == "isolated" else STATES[absence.kind]
-        by_state.setdefault(state, []).append(absence.server)
+        by_state.setdefault("" if absence.evidence == "isolated" else STATES[absence.kind], []).append(absence.server)
     verbs = ("is", "are") if is_ongoing else ("was", "were")
-    return ", and ".join(f"{servers(names)} {verbs[len(names) > 1]} {state}" for state, names in by_state.items())
+    # The silence of a peer is no statement about that peer while the observer may be at fault.
+    silence = f"no response {'arrives' if is_ongoing else 'arrived'} from"
+    return ", and ".join(
+        f"{servers(names)} {verbs[len(names) > 1]} {state}" if state else f"{silence} {servers(names)}"
+        for state, names in by_state.items()
+    )

@@ -211,6 +211,8 @@ def _may_be_packet_loss(absence: Absence, facts: ClusterFacts) -> bool:
 
 def _is_reportable(absence: Absence, facts: ClusterFacts) -> bool:
     """Whether an `Absence` should be emitted: no evidence contradicts its kind, and no other event reports it."""
+    if absence.evidence == "isolated":  # `peers_down` reports it, without blaming the peer
+        return False
     if absence.kind == "gone":
         seen = facts.last_seen(absence.server)
         return absence.ended is not None or seen is None or seen.time_ns <= absence.begun.time_ns + _IN_FLIGHT_NS

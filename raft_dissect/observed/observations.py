@@ -18,6 +18,7 @@ from raft_dissect.observed.heartbeats import ExpectedHeartbeats
 from raft_dissect.util.addresses import split
 from raft_dissect.util.percentiles import Histogram
 from raft_dissect.util.units import NEVER_NS
+from raft_dissect.values.messages import Place
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from raft_dissect.observed.saturation import Saturation
     from raft_dissect.streams.tls_handshakes import Handshake
     from raft_dissect.values.members import MemberList
-    from raft_dissect.values.messages import Endpoint, Place, ProcessEvent
+    from raft_dissect.values.messages import Endpoint, ProcessEvent
     from raft_dissect.wire.tls_handshake import Validity
 
 MAX_ROUTES = 20_000
@@ -41,7 +42,19 @@ _BRIEF_NS = 200_000_000
 """A server that closes a connection within this time may be a proxy whose backend is not running."""
 
 EvidenceKind = Literal[
-    "sent", "served", "accepted", "lived", "held", "brief", "greeted", "stalled", "secured", "refused", "selective"
+    "sent",
+    "served",
+    "accepted",
+    "lived",
+    "held",
+    "brief",
+    "greeted",
+    "stalled",
+    "secured",
+    "refused",
+    "selective",
+    "led",
+    "leaderless",
 ]
 """The kinds of evidence that the connections to a port can provide.
 
@@ -52,6 +65,7 @@ EvidenceKind = Literal[
 - `greeted`, `stalled`: a client's handshake got a response, or got none.
 - `secured`: a TLS handshake succeeded.
 - `selective`: small segments arrived, but a large one did not.
+- `led`, `leaderless`: the server answered dqlite's `Leader` request with a leader, or without one.
 """
 _PAYLOAD_KINDS: tuple[EvidenceKind, ...] = ("sent", "served")
 _INTERVAL_KINDS: tuple[EvidenceKind, ...] = ("accepted", "lived", "held", "brief", "greeted", "stalled")
@@ -240,6 +254,8 @@ class ObservedConnection:
         if payload.last_ns:
             edges = payload.timeline().edges
             places += edges[0], edges[-1]
+            if self.found is not None and not self.observations.drops.edges:  # it was opened before the capture began
+                places.append(Place(self.observations.first_ns or self.found.time_ns, 0))
         if self.end is not None and self.end.by_client == of_client and places:
             places.append(self.end.place)
         return places
@@ -355,6 +371,9 @@ class Observations:
         self.hosts: dict[str, Activity] = {}
         """The periods in which each host sent TCP packets, counting only packets captured on an interface."""
         self.hardware = HardwareAddresses()
+        """The MAC addresses to which packets for each host are sent."""
+        self.sources = HardwareAddresses()
+        """The MAC addresses from which hosts on the local link open their connections."""
         self.routes: dict[str, dict[str, Connections]] = {}
         """The connections, keyed by listening address and then by client host."""
         self._used: dict[tuple[str, str], None] = {}

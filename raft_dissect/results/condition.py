@@ -101,7 +101,11 @@ def condition(
     """Return the final condition of one cluster. `ports` and `least` are as for `conditions`."""
     ranked = sorted(root_causes, key=rank)
     found = _condition(_confirmed(facts, ports), ranked, least)
-    absences = {absence.server: absence for absence in facts.absences if not (absence.ended or absence.unwatched)}
+    absences = {
+        absence.server: absence
+        for absence in facts.absences
+        if not (absence.ended or absence.unwatched or absence.evidence == "isolated")
+    }
     lasting = tuple(filter(is_ongoing, ranked))
     is_led = found.leader is not None and found.members is not None and not found.members.lacking
     has_quorum = False if found.state == "no_leader" else is_led or None

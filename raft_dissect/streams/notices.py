@@ -27,6 +27,8 @@ _TCP = 6
 _SOLICITATION, _ADVERTISEMENT = 135, 136
 _ETHERNET = 1
 _ETHERNET_HEADER = 14
+_INITIAL_HOPS = 64
+"""Linux's initial TTL. A packet that still has it passed no router, so its source MAC address is its sender's."""
 _OF_SOURCE, _OF_TARGET = b"\x01\x01", b"\x02\x01"
 """Type and length of the neighbour discovery options that hold a MAC address."""
 _SOLICITED = 0x40
@@ -87,14 +89,22 @@ class Notices:
         elif ethertype == ETHERTYPE_IPV6 and data[offset + 6 : offset + 7] == bytes([_ICMPV6]):
             self._icmpv6(data[offset + 8 : offset + 24], data[offset + 40 :], place)
 
-    def opened(self, packet: Packet) -> None:
-        """Learn a MAC address from the first packet of a TCP connection, whose ARP reply may predate the capture."""
+    def opened(self, packet: Packet, *, is_reset: bool) -> None:
+        """Learn MAC addresses from the first packet of a TCP connection, whose ARP reply may predate the capture."""
         data = packet.data
         found = network_layer(packet.link_type, data) if packet.link_type == _ETHERNET else None
-        if found in ((_ETHERNET_HEADER, ETHERTYPE_IPV4), (_ETHERNET_HEADER, ETHERTYPE_IPV6)):
-            host = data[30:34] if found[1] == ETHERTYPE_IPV4 else data[38:54]
-            if host_text(host) not in self._observed.hardware.claims:
-                self._claims(host, data[:6], Place(packet.time_ns, packet.frame, packet.file), is_unsolicited=False)
+        if found == (_ETHERNET_HEADER, ETHERTYPE_IPV4):
+            hops, source, destination = data[22], data[26:30], data[30:34]
+        elif found == (_ETHERNET_HEADER, ETHERTYPE_IPV6):
+            hops, source, destination = data[21], data[22:38], data[38:54]
+        else:
+            return
+        place = Place(packet.time_ns, packet.frame, packet.file)
+        if host_text(destination) not in self._observed.hardware.claims:
+            self._claims(destination, data[:6], place, is_unsolicited=False)
+        # A reset may come from any host that wrongly receives the packets for this address.
+        if hops == _INITIAL_HOPS and not is_reset and any(data[6:12]):
+            self._observed.sources.note(host_text(source), Claim(place, data[6:12].hex(":"), is_unsolicited=False))
 
     def _claims(self, host: bytes, mac: bytes, place: Place, *, is_unsolicited: bool) -> None:
         if any(host) and any(mac):

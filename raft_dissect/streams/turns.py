@@ -17,6 +17,7 @@ from raft_dissect.wire.errors import MalformedError
 
 if TYPE_CHECKING:
     from raft_dissect.observed.client_activity import Fault, Request
+    from raft_dissect.observed.observations import ObservedConnection
     from raft_dissect.streams.directions import Direction
 
 COMPILED = not __file__.endswith(".py")
@@ -34,6 +35,8 @@ _ROWS_AT = 16
 """Offset of `rows_affected` in a RESULT."""
 _MAX_PREPARED = 1000
 _PROTOCOL = (1).to_bytes(8, "little")
+_LEADER = (1).to_bytes(4, "little")
+"""The type and schema of the response to a `Leader` request."""
 _SMALLEST_MSS = 500
 _NO_ROWS = bytes(8)
 _MEMBER_COLUMNS = b"schema\0\0api_extensions\0"
@@ -124,6 +127,14 @@ def _is_request(direction: Direction, segment: bytes) -> bool:
     return is_certain or direction.stream.source.port > direction.stream.destination.port
 
 
+def _note_leader(direction: Direction, observed: ObservedConnection, segment: bytes) -> None:
+    """Record a response to the `Leader` request, which holds an id and an address. Both are empty without a leader."""
+    words = int.from_bytes(segment[:_TYPE_AT], "little")
+    if words > 1 and len(segment) == _HEAD * (words + 1) and direction.stream.source == observed.server:
+        route = observed.observations.route(observed.client.host, observed.server)
+        route.mark("led" if any(segment[_HEAD:]) else "leaderless", direction.last)
+
+
 def _holder(session: Session) -> tuple[Request | None, bool]:
     """Return the first write of the transaction that blocks a client, and whether their databases surely match."""
     for other, request in session.server.open_writes():
@@ -200,6 +211,8 @@ class ClientTurns:
             direction.session = direction.peer.session = session
             self.has_statements = True
             self.feed_payload(direction, data, at, stop)
+        elif stream.observed is not None and data.startswith(_LEADER, at + _TYPE_AT):
+            _note_leader(direction, stream.observed, data[at:stop])
 
     def _response(self, session: Session, direction: Direction, data: bytes, at: int, stop: int) -> bool:
         """Process the first segment of a response."""

@@ -82,3 +82,25 @@ def test_a_server_behind_its_own_firewall_is_one_cluster_and_blames_no_peer(tmp_
     _, capture = view("5243", "at3.wire.late", tmp_path)
     assert "clusters" not in json.loads(run("health", "--json", str(capture)).out)
     assert "lost_one_way" not in findings(capture)
+
+
+@pytest.mark.parametrize(
+    ("name", "words"),
+    [
+        ("cloned-address", "10.77.0.3 sends from MAC address 02:00:00:00:00:03, but the responses go to 02:1f:ca"),
+        ("virtual-address", "The address of server 10.77.0.6 is on the host of server 10.77.0.1"),
+    ],
+)
+def test_refusals_by_another_host_are_recognized_in_a_capture_that_starts_late(name, words):
+    """A clone has the address of a running follower; a virtual address has failed over to another member's host."""
+    capture = TEST_DATA / "reported" / f"{name}.wire.pcap.xz"
+    assert words in findings(capture)["address_conflict"]["text"]
+    assert findings(capture).keys().isdisjoint({"server_down", "no_leader"})
+    assert "down" not in run("events", str(capture)).out
+
+
+def test_a_host_that_still_sends_from_a_removed_ipv6_address_has_no_firewall():
+    """LXD member fd77::3 became fd77::103. Linux keeps using the old address on the sockets that it has."""
+    capture = TEST_DATA / "reported" / "removed-address-ipv6.wire.pcap.xz"
+    assert "is now at fd77::103" in findings(capture)["server_moved"]["text"]
+    assert "firewall drops" not in run("events", str(capture)).out

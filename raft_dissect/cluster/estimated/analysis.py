@@ -97,6 +97,7 @@ class EstimatedAnalysis:
             leader_unknown=tuple(_unknown(gap) for gap in gaps if gap not in certain),
             silences=tuple(sorted(self._silences(evidence), key=lambda silence: silence.place)),
             unreached=self._clusters.reach.facts(self._name_at),
+            unresolved=self._clusters.reach.unresolved(self._name_at),
             backlogs=tuple(self._backlogs(leaderships, evidence)),
             end=evidence.end,
             election_timeout_seconds=self._timeout_seconds,

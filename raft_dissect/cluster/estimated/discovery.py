@@ -71,7 +71,7 @@ class EstimatedClusters:
         transfers = _transfers(observations, traffic, end_ns)
         found = found or [({str(backlog.leader), str(backlog.follower)}, {port}) for port, backlog in transfers[:1]]
         is_confirmed = bool(found)
-        found = found or self._suspected(observations, traffic)
+        found = found or self._suspected(observations, traffic) or _without_leader(observations)
         if not found:
             return self._known
         from raft_dissect.cluster.estimated.analysis import (
@@ -145,6 +145,16 @@ def _transfers(observations: Observations, traffic: EncryptedTraffic | None, end
     from raft_dissect.cluster.estimated.backlogs import transfers  # imported lazily: start-up time
 
     return list(transfers(traffic, observations, end_ns))
+
+
+def _without_leader(observations: Observations) -> list[tuple[set[str], set[int]]]:
+    """Return the servers that tell their clients that they know no leader, grouped by port."""
+    hosts: dict[int, set[str]] = {}
+    for _, address, route in observations.all_routes() if observations.sees_tls_hellos else ():
+        if route.timelines("leaderless"):
+            host, port = split(address)
+            hosts.setdefault(int(port), set()).add(host)
+    return [(own, {port}) for port, own in hosts.items()]
 
 
 def _mutual_aborts(observations: Observations) -> Iterator[tuple[str, str, int]]:

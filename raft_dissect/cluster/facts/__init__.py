@@ -5,7 +5,7 @@ start-up.
 """
 
 from raft_dissect.cluster.facts.cluster import ClusterFacts
-from raft_dissect.cluster.facts.faults import Absence, AbsenceEvidence, AbsenceKind, LinkFault, LinkFaultKind
+from raft_dissect.cluster.facts.faults import Absence, AbsenceEvidence, AbsenceKind, Cause, LinkFault, LinkFaultKind
 from raft_dissect.cluster.facts.leadership import (
     Election,
     ElectionCause,
@@ -71,6 +71,7 @@ __all__ = [
     "Backlog",
     "BacklogEvidence",
     "CatchUp",
+    "Cause",
     "ClusterFacts",
     "ConfigurationChange",
     "ConfigurationFact",

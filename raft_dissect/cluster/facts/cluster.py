@@ -99,6 +99,8 @@ class ClusterFacts(NamedTuple):
     """The latest committed entry or successful client write; None if client writes have been failing since then."""
     client_latencies: tuple[tuple[ServerName, float], ...] = ()
     """For each server, the median latency in seconds of its clients' latest 1000 commits."""
+    unresolved: tuple[Unreached, ...] = ()
+    """Unanswered ARP requests and neighbour solicitations of servers, for hosts that are not known to be members."""
     list_mismatch: ListMismatch | None = None
     """What could not be matched between the latest member list and the capture."""
     slow_stores: tuple[SlowStores, ...] = ()

@@ -9,6 +9,9 @@ AbsenceKind = Literal["down", "gone", "hung", "cut_off", "unresponsive"]
 AbsenceEvidence = Literal[
     "refused", "closed", "exited", "unacknowledged", "isolated", "campaign", "handshake", "silence", "host", "probe"
 ]
+Cause = Literal[
+    "observer_at_fault", "address_changed", "process_down", "not_listening", "process_hung", "host_gone", "link_blocked"
+]
 LinkFaultKind = Literal["rejected", "filtered", "blocked", "mtu", "loss", "forgotten"]
 
 
@@ -37,13 +40,15 @@ class Absence(NamedTuple):
 
     - `refused`, `closed`, `exited`: its host refused connections, it closed all its connections, or the traced process
       exited.
-    - `isolated`: the capturing host reached no other host either.
+    - `isolated`: no other host reached the server that tried, so the fault may be on that side.
     - `campaign`: it requests votes while another server is the leader.
     - `handshake`: its TLS handshakes with the leader are aborted.
     - `host`, `probe`: the inspection of its host, or a connection to it.
     """
     unwatched: Place | None = None
     """The last evidence that the server was missing. Set only if the capture would not show a later return."""
+    causes: tuple[Cause, ...] = ()
+    """The confirmed cause, or else all causes that the capture does not rule out."""
 
     @property
     def seconds(self) -> float | None:

@@ -287,10 +287,20 @@ class Evidence:
         claims = self._observations.hardware.claims.get(host, ())
         return [claim for claim in claims if claim.place.time_ns <= self.end.time_ns]
 
+    def source_claims(self, host: str) -> list[Claim]:
+        """Like `claims`, for the MAC addresses from which a host on the local link opened connections."""
+        claims = self._observations.sources.claims.get(host, ())
+        return [claim for claim in claims if claim.place.time_ns <= self.end.time_ns]
+
     def clients_at(self, mac: str) -> list[str]:
         """Return the hosts that use the given MAC address and have connected to a server's port."""
-        hosts = [host for host, claims in self._observations.hardware.claims.items() if claims[-1].mac == mac]
+        known = (*self._observations.hardware.claims.items(), *self._observations.sources.claims.items())
+        hosts = dict.fromkeys(host for host, claims in known if claims[-1].mac == mac)
         return [host for host in hosts if any(host in clients for _, clients in self._ports)]
+
+    def packets_from(self, host: str) -> LifeSigns:
+        """Return the times at which one address sent any TCP packet."""
+        return self._of_hosts([host])
 
     def is_listed(self, name: ServerName) -> bool:
         """Whether a member list includes a server."""

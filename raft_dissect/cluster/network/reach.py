@@ -29,6 +29,8 @@ MAX_TIMES = 100
 """Maximum periods of failure per pair. The oldest are dropped."""
 _TOGETHER_NS = 10_000_000_000
 """Failures of the same kind that are at most this far apart belong to one period."""
+_PERSISTENT = 6
+"""Two rounds of neighbour requests. A single round may come from any program that tried once."""
 _ALIVE_NS = 200_000_000
 """Packets that a host sent before it failed may still arrive for this long."""
 
@@ -155,6 +157,16 @@ class Reachability:
                 self._named[key] = named
         return tuple(
             sorted([failure for _, signs in self._named.values() for failure in signs], key=attrgetter("place"))
+        )
+
+    def unresolved(self, server_at: Callable[[str, int | None], ServerName | None]) -> tuple[Unreached, ...]:
+        """Return the persistent, unanswered neighbour requests of servers for hosts that are not known as servers."""
+        return tuple(
+            failure._replace(sender=sender, receiver=host)
+            for (source, host, port), kept in self._found.items()
+            if port is None
+            for failure in kept[-1:]
+            if failure.times >= _PERSISTENT and (sender := server_at(source, None)) and server_at(host, None) is None
         )
 
 

@@ -5,18 +5,18 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.facts import Absence
+from raft_dissect.cluster.state.causes import Episode, attempts
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.cluster.facts import AbsenceKind, ClusterFacts, Leadership, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, Leadership, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.values import Place
 
 
-def campaigning(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Iterator[Absence]:
-    """Yield an absence if a server keeps requesting votes because the leader's heartbeats do not reach it."""
+def campaigning(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Iterator[Episode]:
+    """Yield an episode if a server keeps requesting votes because the leader's heartbeats do not reach it."""
     leader = max(facts.leaders, key=lambda leadership: leadership.term, default=None)
     if leader is None or leader.leader == name or leader.ended_by != "capture_end":
         return
@@ -36,8 +36,8 @@ def campaigning(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> It
     if _is_member(name, facts) and not is_ignored(name, leader.leader, first, facts, evidence):
         # TCP keeps sending only while data is acknowledged. The heartbeats then merely wait behind that data.
         is_delivered = heartbeats.sustained_from(first.time_ns, evidence.timing.following_ns) is not None
-        kind: AbsenceKind = "cut_off" if evidence.sees_tcp and not is_delivered else "unresponsive"
-        yield Absence(name, kind, first, first, None, evidence="campaign")
+        episode = Episode(name, attempts("raft answered", "observer answered"), first, first, None, "campaign")
+        yield episode.observing("link unanswered") if evidence.sees_tcp and not is_delivered else episode
 
 
 def is_ignored(name: ServerName, leader: ServerName, asked: Place, facts: ClusterFacts, evidence: Evidence) -> bool:

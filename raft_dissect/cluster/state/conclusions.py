@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state import drops
 from raft_dissect.cluster.state.absences import absences
-from raft_dissect.cluster.state.addressing import corrected
+from raft_dissect.cluster.state.addressing import rebindings, with_sought_members
 from raft_dissect.cluster.state.backlogs import backlogs, is_congested
 from raft_dissect.cluster.state.forgotten import with_forgotten
 from raft_dissect.cluster.state.leaderless import settled
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, Leaderless, LinkFault, Silence, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.cluster.state.addressing import Rebinding
     from raft_dissect.cluster.state.links import Outage
     from raft_dissect.cluster.timing import Timing
 
@@ -32,6 +33,11 @@ def concluded(
     may be omitted.
     """
     recent_ns = 0 if since_ns is None else since_ns - thresholds.RECENT_NS
+    if facts.unresolved:
+        facts = with_sought_members(facts, evidence)
+    if facts.two_hosts:
+        traced = {name for name, _ in evidence.lifecycle}  # a traced process is one server, whatever its addresses
+        facts = facts._replace(two_hosts=tuple(found for found in facts.two_hosts if found.server not in traced))
     if _vantage_is_flooded(facts, evidence):
         evidence.vantage = None
     facts = with_rosters(facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp), evidence)
@@ -45,14 +51,16 @@ def concluded(
     failed = outages(current.unreached, evidence)
     silences = tuple(silence for silence in facts.silences if not _responses_are_stuck(silence, failed, facts.timing))
     faults = (*losses, *blocked_links(current, failed, losses, evidence), *silent_links(current, evidence))
+    rebound = list(rebindings(facts, evidence))
+    faults = tuple(fault for fault in faults if not any(_is_misaddressed(fault, found) for found in rebound))
     faults = with_forgotten(faults, current.unreached, evidence)
     if evidence.has_drops:
         faults = drops.observed_faults(faults, evidence)
     current = current._replace(silences=silences, link_faults=tuple(sorted(faults, key=lambda fault: fault.place)))
-    missing = absences(current, failed, evidence, recent_ns)
+    missing = absences(current, failed, rebound, evidence, recent_ns)
     if evidence.has_drops:
         missing = tuple(drops.observed_absences(missing, evidence))
-    facts = corrected(facts._replace(silences=silences, link_faults=current.link_faults, absences=missing), evidence)
+    facts = facts._replace(silences=silences, link_faults=current.link_faults, absences=missing)
     facts = facts._replace(backlogs=backlogs(facts, evidence))
     if not evidence.has_drops:
         return settled(facts, last_gap, evidence)
@@ -72,6 +80,11 @@ def _vantage_is_flooded(facts: ClusterFacts, evidence: Evidence) -> bool:
     followers = {link.receiver for link in evidence.links(name) if link.sender == name}
     is_silent = evidence.packets(name).first_from(failures[0].place.time_ns + thresholds.IN_FLIGHT_NS) is None
     return is_silent and len(followers) == 1 and any(failure.sender not in followers for failure in failures)
+
+
+def _is_misaddressed(fault: LinkFault, rebinding: Rebinding) -> bool:
+    is_involved = fault.sender in rebinding.servers or fault.receiver in rebinding.servers
+    return is_involved and fault.place <= rebinding.last and fault.last >= rebinding.first
 
 
 def _is_congestion(failure: Unreached, facts: ClusterFacts) -> bool:

@@ -1,4 +1,4 @@
-"""Detect periods in which a server's process was not running, from refused connections, exits and restarts."""
+"""Observe the episodes in which a server refused connections, closed all its connections, or exited."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.facts import Absence
+from raft_dissect.cluster.state.causes import Episode, attempts
 from raft_dissect.util.addresses import is_loopback
 
 if TYPE_CHECKING:
@@ -17,27 +17,49 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, SilentPeriod
     from raft_dissect.values import Place
 
+_REFUSED = attempts("port refused")
 _SAME_MOMENT_NS = 10_000_000
 """When a process exits, all its connections close within this time."""
 
 
-def down(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> list[Absence]:
-    """Return the periods in which a server was down. Those that ended before `since_ns` may be omitted."""
+def stopped(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> list[Episode]:
+    """Return the episodes in which a server seemed stopped. Those that ended before `since_ns` may be omitted."""
     exits = list(_exits(name, evidence))
     traced = None if exits else next((event for server, event in evidence.lifecycle if server == name), None)
     if traced is not None and traced.kind != "started":
         return []  # a traced process is running until its exit is recorded
     server = _Server(facts, name, evidence, since_ns)
-    # Several kinds of evidence may show one outage. Later ones in this tuple are stronger, and take precedence.
-    absences = (*server.disconnected(), *server.refusing_others(), *server.refusing())
-    found = {absence.begun: absence for absence in {absence.ended: absence for absence in absences}.values()}
+    # Several kinds of evidence may show one outage. The later ones here are stronger, and take precedence.
+    episodes = (*server.disconnected(), *server.refusing_others(), *server.refusing())
+    found = {episode.begun: episode for episode in {episode.ended: episode for episode in episodes}.values()}
     inferred = [
-        absence
-        for absence in found.values()
-        if not any(known.overlaps(absence.begun, absence.ended or evidence.end) for known in exits)
-        and (traced is None or absence.begun < traced.place)
+        episode
+        for episode in found.values()
+        if not any(known.overlaps(episode.begun, episode.ended or evidence.end) for known in exits)
+        and (traced is None or episode.begun < traced.place)
     ]
-    return sorted([*exits, *inferred], key=lambda absence: absence.begun)
+    return sorted([*exits, *inferred], key=lambda episode: episode.begun)
+
+
+def closed_port(name: ServerName, evidence: Evidence) -> Place | None:
+    """Return the refusal since which a server has accepted no connection, although its process keeps sending."""
+    end_ns, refused = evidence.end.time_ns, evidence.at_port(name, "refused")
+    last_sent = refused.last_until(end_ns) and evidence.raft_from(name).last_until(end_ns)
+    # A server that no leader reaches sends only once per election timeout. An exit would have closed its connections.
+    if last_sent is None or end_ns - last_sent.time_ns > evidence.timing.campaign_ns:
+        return None
+    held = (found for link in evidence.links(name) if link.sender == name for found in link.connections.open)
+    used = (found for found in held if found.sent.last_ns >= last_sent.time_ns)
+    if not any(found.end is None or found.end.place.time_ns > end_ns for found in used):
+        return None
+    accepted = evidence.at_port(name, "accepted").last_until(end_ns)
+    first = refused.first_from(evidence.since_ns if accepted is None else accepted.time_ns)
+    if first is not None:
+        # A server that has just started may send before it listens.
+        gaps = evidence.process(name).gaps(first.time_ns + thresholds.TOGETHER_NS, last_sent.time_ns - 1)
+        started = max((gap.until for gap in gaps if gap.until is not None), default=None)
+        first = first if started is None else refused.first_from(started.time_ns + thresholds.STARTING_NS)
+    return first if first and refused.within(first.time_ns + thresholds.BLOCKED_NS, last_sent.time_ns) else None
 
 
 def unwatched_exit(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Place | None:
@@ -56,7 +78,7 @@ def unwatched_exit(facts: ClusterFacts, name: ServerName, evidence: Evidence) ->
     return None if is_known else begun
 
 
-def _exits(name: ServerName, evidence: Evidence) -> Iterator[Absence]:
+def _exits(name: ServerName, evidence: Evidence) -> Iterator[Episode]:
     """Yield the outages of a traced process. Each lasts from an exit until the server has connections again."""
     for server, event in evidence.lifecycle:
         if server == name and event.kind == "exited":
@@ -64,7 +86,7 @@ def _exits(name: ServerName, evidence: Evidence) -> Iterator[Absence]:
             since_ns = event.place.time_ns + thresholds.IN_FLIGHT_NS
             opened = evidence.process(name).starts(since_ns, evidence.end.time_ns)[:1]
             back = min(filter(None, (*opened, evidence.at_port(name, "accepted").first_from(since_ns))), default=None)
-            yield Absence(name, "down", event.place, event.place, back, evidence="exited")
+            yield Episode(name, attempts("process exited"), event.place, event.place, back, "exited")
 
 
 class _Server:
@@ -92,7 +114,7 @@ class _Server:
     def _raft(self) -> LifeSigns:
         return self._evidence.raft_from(self._name)
 
-    def refusing(self) -> Iterator[Absence]:
+    def refusing(self) -> Iterator[Episode]:
         """Yield the outages in which the server's host refused connections from other servers."""
         failures = [
             failure for failure in self._facts.unreached if failure.receiver == self._name and failure.kind == "refused"
@@ -108,8 +130,8 @@ class _Server:
                 not gap.until
             ):
                 ended = self._back(gap, inside)
-                absence = Absence(self._name, "down", begun or refusal, begun or refusal, ended, evidence="refused")
-                yield absence._replace(unwatched=self._unwatched(max(failure.last for failure in inside), ended))
+                episode = Episode(self._name, _REFUSED, begun or refusal, begun or refusal, ended, "refused")
+                yield episode._replace(unwatched=self._unwatched(max(failure.last for failure in inside), ended))
 
     @cached_property
     def _exits(self) -> dict[SilentPeriod, Place]:
@@ -131,7 +153,7 @@ class _Server:
             return True
         return self._evidence.raft_from(leader.leader, self._name).first_from(leader.first.time_ns) is not None
 
-    def refusing_others(self) -> Iterator[Absence]:
+    def refusing_others(self) -> Iterator[Episode]:
         """Yield the outages in which the server lost its connections and then refused hosts that are not members."""
         if not self._ends or self._refused.first_from(self._ends[0][0].time_ns - thresholds.TOGETHER_NS) is None:
             return
@@ -139,7 +161,7 @@ class _Server:
             assert gap.since is not None
             refusal = self._refused.within(gap.since.time_ns, (gap.until or self._evidence.end).time_ns)
             if refusal is not None and (begun := self._last_disconnection(gap, refusal)):
-                yield Absence(self._name, "down", begun, begun, gap.until, evidence="refused")
+                yield Episode(self._name, _REFUSED, begun, begun, gap.until, "refused")
 
     @cached_property
     def _disconnections(self) -> dict[SilentPeriod, Place]:
@@ -186,11 +208,11 @@ class _Server:
     def _between(self, first_ns: int, last_ns: int) -> Sequence[tuple[Place, str, bool]]:
         return self._ends[bisect_left(self._ends, ((first_ns,),)) : bisect_left(self._ends, ((last_ns + 1,),))]
 
-    def disconnected(self) -> Iterator[Absence]:
+    def disconnected(self) -> Iterator[Episode]:
         """Yield the outages whose only evidence is that all the server's connections ended, with none refused."""
         for gap, begun in self._exits.items():
             if self._is_watched(begun, gap):
-                yield Absence(self._name, "down", begun, begun, gap.until, evidence="closed")
+                yield Episode(self._name, attempts("process closed"), begun, begun, gap.until, "closed")
 
     def closings(self) -> Iterator[tuple[SilentPeriod, Place]]:
         """Yield each period without connections that an exit began, and the packet of its first disconnect."""

@@ -11,7 +11,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.facts import Absence
+from raft_dissect.cluster.state.causes import Episode, attempts
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 
 if TYPE_CHECKING:
@@ -138,7 +138,7 @@ def _is_trusted(name: ServerName, found: Sequence[HandshakeFailure], facts: Clus
     return any(_exchange_raft(name, other, evidence) for other in others)
 
 
-def locked_out(facts: ClusterFacts, evidence: Evidence) -> Iterator[Absence]:
+def locked_out(facts: ClusterFacts, evidence: Evidence) -> Iterator[Episode]:
     """Yield the servers that cannot follow the leader, because their handshakes with the leader are aborted."""
     leader = _leader(facts, evidence)
     for failure in handshake_failures(facts, evidence) if leader is not None else ():
@@ -146,4 +146,4 @@ def locked_out(facts: ClusterFacts, evidence: Evidence) -> Iterator[Absence]:
         if is_lasting and leader in failure.ends and not _exchange_raft(*failure.ends, evidence):
             first = failure.handshakes[0].abort.place
             name = next(end for end in failure.ends if end != leader)
-            yield Absence(name, "unresponsive", first, first, None, evidence="handshake")
+            yield Episode(name, attempts("process answered", "observer answered"), first, first, None, "handshake")

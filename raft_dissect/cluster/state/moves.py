@@ -21,7 +21,7 @@ def moves(facts: ClusterFacts) -> Iterator[tuple[ServerFact, Unreached]]:
     found: dict[ServerName, tuple[ServerFact, Unreached]] = {}
     for lost in _sought(facts):
         server = next((server for server in facts.servers if _is_the_moved_server(facts, server, lost)), None)
-        if server is not None:
+        if server is not None and server.name not in found:
             found[server.name] = server, lost
             yield server, lost
     for lost in reversed(facts.unreached):
@@ -73,7 +73,10 @@ def _campaigns_elsewhere(facts: ClusterFacts, server: ServerFact, lost: Unreache
     during = range(lost.place.time_ns + JUST_NOW_NS, lost.last.time_ns)
     asks = (election.place.time_ns for election in facts.elections if election.candidate == server.name)
     is_its_address = any(is_tried(address, lost) for address in server.addresses[-1:])
-    return is_its_address and any(time_ns in during for time_ns in asks)
+    is_untried = lost.kind == "unresolved" and all(path.receiver != server.name for path in facts.paths)
+    return (is_its_address or (is_untried and facts.server(lost.receiver) is None)) and any(
+        time_ns in during for time_ns in asks
+    )
 
 
 def _is_the_moved_server(facts: ClusterFacts, server: ServerFact, lost: Unreached) -> bool:

@@ -119,7 +119,13 @@ def quorum(facts: ClusterFacts, first: Place, last: Place | None = None) -> Quor
     missing: dict[ServerName, Absence] = {}
     for absence in facts.absences:
         is_current = absence.unwatched is None or absence.ended is not None or absence.unwatched >= first
-        if absence.server in voters and is_current and absence.overlaps(first, last or first):
+        # While the observer may be at fault, the state of its peers is unknown.
+        if (
+            absence.server in voters
+            and absence.evidence != "isolated"
+            and is_current
+            and absence.overlaps(first, last or first)
+        ):
             missing[absence.server] = absence
     asked = {name for election in facts.elections for name in (election.candidate, *election.requests)}
     all_vote = roles is not None or len(voters) <= USUAL_VOTERS or asked.issuperset(voters)

@@ -1,4 +1,4 @@
-"""Detect servers that do not respond, although nothing shows that their process exited or their link is blocked."""
+"""Observe the episodes in which a server left requests unanswered, without a failure of TCP."""
 
 from __future__ import annotations
 
@@ -6,18 +6,21 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.facts import Absence
 from raft_dissect.cluster.state.campaigns import campaigning
+from raft_dissect.cluster.state.causes import Episode, attempts
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.cluster.facts import AbsenceKind, ClusterFacts, ServerFact, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName
     from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, SilentPeriod
 
+_ASKS_FOR_VOTES = attempts("raft answered", "link unanswered", "observer answered")
+"""A server that sends requests of its own instead of responses is not receiving the heartbeats."""
 
-def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> list[Absence]:
+
+def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> list[Episode]:
     """Return the periods in which a server left requests unanswered; they may overlap."""
     server = _Server(facts, name, evidence)
     unanswered = (found for found in (*server.as_follower(), *server.at_the_end()) if not server.may_respond(found))
@@ -38,27 +41,32 @@ class _Server:
         """
         return self._raft | self._evidence.at_port(self._name, "served")
 
-    def _absence(self, shown: Place, begun: Place, ended: Place | None, asked: Place | None = None) -> Absence:
-        """Classify a silent period as a hung process if the host kept sending packets, and otherwise as unexplained.
+    def _episode(self, shown: Place, begun: Place, ended: Place | None, asked: Place | None = None) -> Episode:
+        """Observe the lower layers during a silent period.
 
         `shown` is the packet to cite as evidence. `asked` is the first unanswered request, if that is a different
         packet.
         """
-        first_ns, last_ns = begun.time_ns + thresholds.TOGETHER_NS // 2, (ended or self._end).time_ns
+        evidence, until = self._evidence, ended or self._end
+        first_ns = begun.time_ns + thresholds.TOGETHER_NS // 2
+        # The fault may have begun at any time until the next request was due.
+        due_ns = begun.time_ns + self._timing.pause_ns
         # Much later packets show only that the server recovered, whether from a pause or from a network fault.
-        soon_ns = (asked or shown).time_ns + thresholds.RETRY_NS
-        last_sent = self._raft.within(first_ns, min(last_ns - thresholds.TOGETHER_NS, soon_ns))
-        last_ns = min(last_ns - thresholds.TOGETHER_NS * (ended is not None), soon_ns)
-        kind: AbsenceKind = "unresponsive"
-        if self._evidence.sees_tcp and last_sent:
-            kind = "cut_off"
-        elif self._evidence.packets(self._name).within(first_ns, max(first_ns + thresholds.TOGETHER_NS, last_ns)):
-            kind = "hung" if self._receives(begun, ended) else kind
-        absence = Absence(self._name, kind, shown, begun, ended)
-        # `may_respond` discards absences by their kind, so do not change the kind of one that it will discard.
-        is_starting = self._is_starting(asked or shown, ended or self._end)
-        is_doubtful = is_starting or (kind == "hung" and self._may_be_in_backoff(begun, ended or self._end))
-        return absence._replace(kind="unresponsive") if is_doubtful and not self.may_respond(absence) else absence
+        soon_ns = (asked or shown).time_ns + max(thresholds.RETRY_NS, 2 * self._timing.pause_ns)
+        last_ns = min(until.time_ns - thresholds.TOGETHER_NS * (ended is not None), soon_ns)
+        episode = Episode(self._name, attempts("raft unanswered"), shown, begun, ended)
+        if evidence.at_port(self._name, "stalled").within(begun.time_ns, until.time_ns):
+            episode = episode.observing("observer answered")  # a handshake's response needs no second connection
+        # A server that loads its log ignores requests that were delivered.
+        is_starting = self._is_starting(asked or shown, until)
+        if evidence.sees_tcp and self._raft.within(first_ns, min(until.time_ns - thresholds.TOGETHER_NS, soon_ns)):
+            return episode.observing("raft answered") if is_starting else episode.observing(*_ASKS_FOR_VOTES)
+        if not evidence.packets(self._name).within(due_ns, max(due_ns + thresholds.IN_FLIGHT_NS, last_ns)):
+            return episode
+        is_delivered = self._receives(begun, ended) and not is_starting and not self._may_be_in_backoff(begun, until)
+        return (
+            episode.observing("host answered", "link answered") if is_delivered else episode.observing("host answered")
+        )
 
     def _is_starting(self, begun: Place, until: Place) -> bool:
         """Whether a silence lies in the first seconds after a restart, while the server loads its log and connects."""
@@ -100,20 +108,20 @@ class _Server:
         is_long = until.time_ns - first.time_ns >= thresholds.BACKOFF_NS
         return not (is_stalled or is_long or self._has_idle_connection())
 
-    def may_respond(self, absence: Absence) -> bool:
+    def may_respond(self, episode: Episode) -> bool:
         """Whether a seemingly silent server kept sending on another connection, which may carry its responses."""
         unattributed = self._evidence.from_second_addresses().sustained_from(
-            absence.begun.time_ns, self._timing.hung_ns
+            episode.begun.time_ns, self._timing.hung_ns
         )
         if unattributed and self._raft.last_until(self._end.time_ns) is None:
             return True
-        if absence.kind != "hung" or self._facts.estimated or not self._evidence.sees_tls_hellos:
+        if "host answered" not in episode.attempts or self._facts.estimated or not self._evidence.sees_tls_hellos:
             return False
-        since_ns = absence.begun.time_ns + thresholds.TOGETHER_NS
+        since_ns = episode.begun.time_ns + thresholds.TOGETHER_NS
         steady = self._evidence.requests_from(self._name).sustained_from(since_ns, self._timing.following_ns // 2)
         return steady is not None and steady.time_ns == since_ns
 
-    def as_follower(self) -> Iterator[Absence]:
+    def as_follower(self) -> Iterator[Episode]:
         """Yield the periods in which the server left its leader's heartbeats unanswered."""
         for silence in self._facts.silences:
             if silence.follower != self._name:
@@ -126,9 +134,9 @@ class _Server:
             idle_ns = self._end.time_ns if stopped is None or stopped.since is None else stopped.since.time_ns
             served = self._working.first_from(idle_ns + self._timing.following_ns)
             ended = min(filter(None, (silence.ended, served)), default=None)
-            yield self._absence(silence.place, begun, ended, asked=begun)
+            yield self._episode(silence.place, begun, ended, asked=begun)
 
-    def as_former_leader(self) -> Iterator[Absence]:
+    def as_former_leader(self) -> Iterator[Episode]:
         """Yield the periods in which a leader stopped sending heartbeats and responded to no candidate or client."""
         facts, evidence = self._facts, self._evidence
         for first in [gap.first for gap in facts.leaderless] + [gap.first for gap in facts.leader_unknown]:
@@ -143,11 +151,11 @@ class _Server:
             if asked is not None and (
                 (idle is not None and idle.until == gap.until) or self._was_replaced(first, idle)
             ):
-                yield self._absence(asked, first, self._returned(gap, idle))
+                yield self._episode(asked, first, self._returned(gap, idle))
             elif (vanished := self._vanished(first)) is not None:
                 yield vanished
             elif idle is not None and (asked := self._unanswered_client(idle)):
-                yield self._absence(asked, first, idle.until)
+                yield self._episode(asked, first, idle.until)
 
     def _unanswered_client(self, idle: SilentPeriod) -> Place | None:
         asked = self._unanswered(self._evidence.at_port(self._name, "sent"), idle)
@@ -188,15 +196,15 @@ class _Server:
         wait_ns = self._timing.following_ns if gap.until is None else self._timing.following_ns // 2
         return requests.within(since_ns, (gap.until or self._end).time_ns - wait_ns)
 
-    def at_the_end(self) -> Iterator[Absence]:
-        """Yield an absence if the server is silent at the end of the capture, possibly since before its start."""
+    def at_the_end(self) -> Iterator[Episode]:
+        """Yield an episode if the server is silent at the end of the capture, possibly since before its start."""
         last_sent = self._raft.last_until(self._end.time_ns)
         if last_sent is None or self._end.time_ns - last_sent.time_ns >= self._timing.following_ns:
             yield from self._without_raft(last_sent)
         yield from self._full_window()
 
-    def _without_raft(self, last_sent: Place | None) -> Iterator[Absence]:
-        """Yield an absence for a server without recent Raft traffic; `last_sent` is its last message."""
+    def _without_raft(self, last_sent: Place | None) -> Iterator[Episode]:
+        """Yield an episode for a server without recent Raft traffic; `last_sent` is its last message."""
         gap = self._working.gap_at(self._end.time_ns)
         assert gap is not None
         is_idle = gap.since is None or self._end.time_ns - gap.since.time_ns >= self._timing.following_ns
@@ -204,10 +212,11 @@ class _Server:
         if asked is not None or stalled is not None:
             shown = min(filter(None, (asked, stalled)))
             was_following = last_sent == gap.since and last_sent is not None and self._was_addressed_around(last_sent)
-            absence = self._absence(shown, last_sent if last_sent is not None and was_following else shown, None)
+            episode = self._episode(shown, last_sent if last_sent is not None and was_following else shown, None)
             # The response to a vote request may be stuck in TCP's backoff, behind a firewall at the candidate.
             is_certain = stalled is not None or self._is_led(shown) or self._has_idle_connection()
-            yield absence if is_certain else absence._replace(kind="unresponsive")
+            unproven = attempts() if is_certain else attempts("link answered", "link unanswered")
+            yield episode._replace(attempts=episode.attempts - unproven)
         elif last_sent is not None and (vanished := self._vanished(last_sent)):
             yield vanished
 
@@ -278,8 +287,8 @@ class _Server:
         stalled = self._evidence.at_port(self._name, "stalled")
         return stalled.within(since_ns, self._end.time_ns - thresholds.HANDSHAKE_NS)
 
-    def _vanished(self, last_sent: Place) -> Absence | None:
-        """Return an absence if the server's Raft traffic stopped, and then its host's TCP keep-alives stopped too."""
+    def _vanished(self, last_sent: Place) -> Episode | None:
+        """Return an episode if the server's Raft traffic stopped, and then its host's TCP keep-alives stopped too."""
         evidence, name = self._evidence, self._name
         if self._end.time_ns - last_sent.time_ns < thresholds.VANISHED_NS:
             return None
@@ -302,12 +311,18 @@ class _Server:
                 gap.since.time_ns + self._timing.hung_ns, until_ns - thresholds.TOGETHER_NS
             )
             if (others is not None or is_followed) and not was_closed:
-                return Absence(name, "unresponsive", last_sent, last_sent, gap.until)
+                return Episode(name, attempts("observer answered"), last_sent, last_sent, gap.until)
         return None
 
-    def _full_window(self) -> Iterator[Absence]:
-        """Yield an absence if the server's TCP window is zero because it stopped reading before the capture began."""
+    def _full_window(self) -> Iterator[Episode]:
+        """Yield an episode if the server's TCP window is zero because it stopped reading before the capture began."""
         for failure in self._facts.unreached:
             gap = self._working.gap_at(failure.place.time_ns) if failure.kind == "untaken" else None
             if failure.receiver == self._name and gap is not None and (gap.until is None or gap.until > failure.last):
-                yield Absence(self._name, "hung", failure.place, failure.place, gap.until)
+                yield Episode(
+                    self._name,
+                    attempts("process unanswered", "observer answered"),
+                    failure.place,
+                    failure.place,
+                    gap.until,
+                )

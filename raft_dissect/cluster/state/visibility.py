@@ -43,7 +43,10 @@ class Visibility:
         election_timeout: float,
         leaderships: Sequence[Leadership] = (),
         unread: Sequence[Unread] = (),
+        pause_ns: int = 0,
     ) -> None:
+        """`pause_ns` is the longest pause that a healthy leader may make, if its heartbeat interval is unknown."""
+        self._pause_ns = pause_ns
         self._leaderships = leaderships
         self._unread = unread
         self._elections = elections
@@ -53,7 +56,15 @@ class Visibility:
         self._places = ends_of_all((*traffic, *paths)) if len(servers) > _PAIR else set()
         self._others = len(servers) // 2
         """The number of other servers that form a majority with the capturing server."""
-        self.depends = len(self._senders) < _PAIR, unseen, self._places, self._timeout_ns, self._others, *unread
+        self.depends = (
+            len(self._senders) < _PAIR,
+            unseen,
+            self._places,
+            self._timeout_ns,
+            self._others,
+            pause_ns,
+            *unread,
+        )
         """Cache key: the inputs of `cause` other than elections and leaders."""
 
     def cause(self, gap: Leaderless) -> LeaderUnknownCause | None:
@@ -66,6 +77,8 @@ class Visibility:
             return "unseen_leader"
         if gap.ended_by == "capture_end" and self._last_leader_refuses(gap):
             return "voter_has_leader"
+        if self._may_be_pause(gap):
+            return "begun_midway"
         trusted_until_ns = gap.first.time_ns + max(_LEADER_TRUSTED_NS, 2 * self._timeout_ns)
         if gap.last.time_ns <= trusted_until_ns and not gap.begins and not self._places:
             return None
@@ -77,6 +90,12 @@ class Visibility:
         if self._places and (gap.ended_by == "returned" or not self._majority_has_no_leader(gap, inside)):
             return "one_place"
         return None
+
+    def _may_be_pause(self, gap: Leaderless) -> bool:
+        """Whether the leader's next heartbeat may not be due yet, and nothing else shows that it has stopped."""
+        is_quiet = gap.ended_by == "capture_end" and gap.cause == "unknown" and not gap.begins
+        is_brief = gap.last.time_ns - gap.first.time_ns <= self._pause_ns
+        return is_quiet and is_brief and not between(self._elections, gap.first, gap.last)
 
     def _last_leader(self, gap: Leaderless) -> ServerName | None:
         return next(

@@ -15,7 +15,7 @@ from raft_dissect.tls.estimates.facts import (
     SealedPeer,
     SealedSilence,
 )
-from raft_dissect.tls.estimates.links import lower_quartile
+from raft_dissect.tls.estimates.links import MAX_PAUSE_NS, lower_quartile
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint
 
@@ -117,6 +117,8 @@ def _usual_interval(links: Iterable[EncryptedLink]) -> tuple[int | None, int]:
 def leaders(links: Sequence[EncryptedLink], interval_ns: int | None) -> tuple[SealedLeader, ...]:
     """Return the leadership periods. A server's runs are merged unless a silence or another leader separates them."""
     addresses, silent_ns = _addresses(links), _silent_ns(interval_ns, PAUSE_NS)
+    if all(lower_quartile(link.heartbeats) is None for link in links):
+        silent_ns = max(silent_ns, MAX_PAUSE_NS)  # nothing rules out slow timers
     runs = sorted(((run, link.sender) for link in links for run in link.leading()), key=lambda item: item[0].first)
     found: list[SealedLeader] = []
     latest: dict[str, int] = {}

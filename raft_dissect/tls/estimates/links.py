@@ -236,7 +236,7 @@ class EncryptedLink:
                 self.heartbeats.append(since_ns if since_ns == interval_ns else since_ns // 2)
                 return
         # Under steady writes there are no heartbeats. Pause after pause then shows slow timers, rather than a stall.
-        if interval_ns > _PAUSE_NS and self._run is not None and not self._run.is_leading():
+        if interval_ns > _PAUSE_NS and self._run is not None and not (self._heartbeat_ns and self._run.is_leading()):
             self.heartbeats.append(interval_ns)
 
     def _learn_pause(self) -> int:

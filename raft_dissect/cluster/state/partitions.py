@@ -1,0 +1,129 @@
+"""Determine which server a blocked link cuts off from the cluster."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.state.causes import Episode, attempts
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts, Leadership, LinkFault, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.values import Place
+
+
+def cut_off(facts: ClusterFacts, evidence: Evidence) -> Iterator[Episode]:
+    """Yield an episode for each blocked link, attributed to the server that the link cuts off from the cluster."""
+    blocked = [fault for fault in facts.link_faults if fault.kind != "loss" and not fault.raft_flows]
+    for fault in blocked:
+        until = fault.ended or evidence.end
+        concurrent = [
+            other for other in blocked if other.place <= until and (other.ended or evidence.end) >= fault.place
+        ]
+        hub = _hub(fault, concurrent)
+        # The capturing server cannot distinguish its own isolation from a failure of all its peers.
+        is_ambiguous = hub is not None and hub == facts.vantage and _fails_to_send(hub, concurrent, facts)
+        if hub is not None and _is_alone(hub, concurrent, evidence):
+            if is_ambiguous:
+                peer = fault.receiver if fault.sender == hub else fault.sender
+                yield Episode(peer, attempts("link unanswered"), fault.place, fault.place, fault.ended, "isolated")
+                continue
+            name: ServerName | None = hub
+        else:
+            name = _without_leader(fault, hub, facts, evidence)
+        if name is not None and not (is_ambiguous and name == hub) and not _is_reached(name, fault, facts, evidence):
+            ended = fault.ended or _follows_another(name, fault, facts, evidence)
+            yield Episode(name, attempts("link unanswered", "observer answered"), fault.place, fault.place, ended)
+
+
+def _is_reached(name: ServerName, fault: LinkFault, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether a newer leader's heartbeats reach a silent server, so that no blocked link explains its silence."""
+    leader = _leader_until(facts, fault.ended or evidence.end)
+    if leader is None or leader.first < fault.place or leader.leader in (fault.sender, fault.receiver):
+        return False
+    is_lost = any({failure.sender, failure.receiver} == {name, leader.leader} for failure in facts.unreached)
+    since_ns = leader.first.time_ns
+    heartbeats = evidence.raft_from(leader.leader, name).sustained_from(since_ns, thresholds.RETRY_NS)
+    is_silent = evidence.raft_from(name).first_from(since_ns) is None
+    return heartbeats is not None and is_silent and not is_lost
+
+
+def _fails_to_send(name: ServerName, concurrent: Sequence[LinkFault], facts: ClusterFacts) -> bool:
+    """Whether a server's outgoing packets are lost too, including losses too recent to count as a link fault."""
+    lost = (
+        failure
+        for failure in facts.unreached
+        if failure.sender == name and failure.kind == "unacknowledged" and not failure.ended
+    )
+    peers = {failure.receiver for failure in lost if any(failure.last >= fault.place for fault in concurrent)}
+    return any(fault.sender == name for fault in concurrent) or peers >= _peers(name, concurrent)
+
+
+def _peers(name: ServerName, faults: Iterable[LinkFault]) -> set[ServerName]:
+    return {end for f in faults if name in (f.sender, f.receiver) for end in (f.sender, f.receiver)} - {name}
+
+
+def _hub(fault: LinkFault, concurrent: Sequence[LinkFault]) -> ServerName | None:
+    """Return the endpoint of a blocked link that has lost more peers than the other endpoint; None if they are tied."""
+    lost = {name: len(_peers(name, concurrent)) for name in (fault.sender, fault.receiver)}
+    return max(lost, key=lost.__getitem__) if len(set(lost.values())) > 1 else None
+
+
+def _is_alone(name: ServerName, concurrent: Sequence[LinkFault], evidence: Evidence) -> bool:
+    """Whether a server exchanged no traffic with any other member after its links failed."""
+    own = [fault for fault in concurrent if name in (fault.sender, fault.receiver)]
+    first_ns = max(fault.place for fault in own).time_ns + thresholds.TOGETHER_NS
+    last_ns = min(fault.ended or evidence.end for fault in own).time_ns - thresholds.RETRY_NS * any(
+        f.ended for f in own
+    )
+    others = {end for contact in evidence.contacts if name in contact[:2] for end in contact[:2]} - _peers(name, own)
+    return not any(
+        (evidence.at_port(name, "served", other) | evidence.raft_from(other, name)).within(first_ns, last_ns)
+        or evidence.at_port(other, "served", name).within(first_ns, last_ns)
+        for other in others - {name}
+    )
+
+
+def _without_leader(
+    fault: LinkFault, hub: ServerName | None, facts: ClusterFacts, evidence: Evidence
+) -> ServerName | None:
+    """Return the endpoint of a blocked link that lost its leader or its leadership; None if that is unknown."""
+    ends, until = {fault.sender, fault.receiver}, fault.ended or evidence.end
+    before, after = _leader_until(facts, fault.place), _leader_until(facts, until)
+    leads = after is not None and until.time_ns - after.last.time_ns <= evidence.timing.following_ns
+    if after is not None and leads and after.leader in ends:
+        # A leader that has lost all its followers keeps sending until it steps down, after two election timeouts.
+        others = {link.sender for link in evidence.links(after.leader)} - ends
+        since_ns = fault.place.time_ns + thresholds.TOGETHER_NS
+        is_answered = any(evidence.raft_from(other, after.leader).first_from(since_ns) for other in others)
+        stays = after.last.time_ns - since_ns > 2e9 * facts.election_timeout_seconds
+        return (ends - {after.leader}).pop() if is_answered or stays else None
+    if before is not None and leads and before.leader in ends:
+        return (ends - {before.leader}).pop() if _kept_its_quorum(before, fault, evidence) else before.leader
+    return None if hub is None or leads else (ends - {hub}).pop()
+
+
+def _kept_its_quorum(leader: Leadership, fault: LinkFault, evidence: Evidence) -> bool:
+    """Whether other followers kept responding to a leader well after one of its links had failed."""
+    others = {link.sender for link in evidence.links(leader.leader)} - {fault.sender, fault.receiver}
+    since_ns = fault.place.time_ns + thresholds.TOGETHER_NS
+    responses = (evidence.raft_from(other, leader.leader) for other in others)
+    starts = filter(None, (activity.sustained_from(since_ns, thresholds.TOGETHER_NS) for activity in responses))
+    return any(start.time_ns + thresholds.TOGETHER_NS <= leader.last.time_ns for start in starts)
+
+
+def _leader_until(facts: ClusterFacts, place: Place) -> Leadership | None:
+    begun = (leadership for leadership in facts.leaders if leadership.first <= place)
+    return max(begun, key=lambda leadership: (leadership.term, leadership.first), default=None)
+
+
+def _follows_another(name: ServerName, fault: LinkFault, facts: ClusterFacts, evidence: Evidence) -> Place | None:
+    """Return the packet at which a server began to follow a new leader that it can reach without the blocked link."""
+    leader = _leader_until(facts, evidence.end)
+    if leader is None or leader.first < fault.place or leader.leader in (fault.sender, fault.receiver):
+        return None
+    responding = evidence.raft_from(name, leader.leader).sustained_from(leader.first.time_ns, thresholds.BLOCKED_NS)
+    return responding and leader.first

@@ -1,0 +1,71 @@
+"""Member lists are matched to the servers of a capture, and what cannot be matched is reported."""
+
+from __future__ import annotations
+
+import pytest
+
+from raft_dissect import analyze
+from raft_dissect.cluster.servers.directory import Binding, Directory
+from raft_dissect.cluster.state.quorum import quorum
+from raft_dissect.values import Member
+from tests.support.build.heartbeats import beat, heartbeats
+from tests.support.build.scripts import Script
+from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
+
+VOTER, STANDBY = 0, 1
+THREE = beat(Script(), 0, 2000, 2, 3)
+TWO = heartbeats(3)
+
+
+def matched(script, tmp_path, roles):
+    """The voters, and the note about the list, for an encrypted capture of servers 10.0.0.N."""
+    members = tmp_path / "cluster.yaml"
+    lines = (f"- Address: {host}:9001\n  ID: {id_}\n  Role: {roles[host]}\n" for id_, host in enumerate(roles, 1))
+    members.write_text("".join(lines))
+    report = analyze(sealed(script.packets(), None, Sealing(TLS_1_3)), members=members)
+    (facts,) = report.all_clusters
+    found = quorum(facts, facts.end)
+    notes = [finding.text for finding in report.findings if finding.kind == "member_list_mismatch"]
+    return found.voters if found.is_known else None, "".join(notes)
+
+
+def test_a_list_of_dns_names_gives_the_roles(tmp_path):
+    roles = dict.fromkeys(["db1.test", "db2.test", "db3.test"], VOTER)
+    assert matched(THREE, tmp_path, roles) == (("10.0.0.1", "10.0.0.2", "10.0.0.3"), "")
+
+
+def test_a_named_member_without_traffic_still_counts(tmp_path):
+    voters, note = matched(TWO, tmp_path, dict.fromkeys(["db1.test", "db2.test", "db3.test"], VOTER))
+    assert len(voters) == 3
+    assert "db1.test, db2.test and db3.test" in note
+
+
+def test_the_last_name_is_identified_by_elimination(tmp_path):
+    roles = {"10.0.0.1": VOTER, "10.0.0.2": VOTER, "db3.test": STANDBY}
+    assert matched(THREE, tmp_path, roles) == (("10.0.0.1", "10.0.0.2"), "")
+
+
+def test_roles_are_not_guessed_for_names_that_cannot_be_told_apart(tmp_path):
+    voters, note = matched(THREE, tmp_path, {"db1.test": VOTER, "db2.test": VOTER, "db3.test": STANDBY})
+    assert voters is None
+    assert "not used" in note
+
+
+def test_an_unlisted_server_is_reported_and_the_list_is_kept(tmp_path):
+    voters, note = matched(THREE, tmp_path, {"10.0.0.1": VOTER, "10.0.0.2": VOTER, "10.0.0.4": VOTER})
+    assert voters == ("10.0.0.1", "10.0.0.2", "10.0.0.4")
+    assert "server 10.0.0.3" in note
+
+
+@pytest.mark.parametrize(("hosts", "reason"), [("234", "out of date"), ("789", "another cluster")])
+def test_a_list_that_lacks_the_leader_is_rejected_with_a_reason(tmp_path, hosts, reason):
+    voters, note = matched(THREE, tmp_path, {f"10.0.0.{host}": VOTER for host in hosts})
+    assert voters is None
+    assert reason in note
+
+
+@pytest.mark.parametrize(
+    "member", [Member("[FD77:0:0::1]:9000", "voter"), Member("db1.test:9000", "voter", resolved=("fd77::1",))]
+)
+def test_an_ipv6_member_is_found_in_any_notation_and_by_its_resolved_name(member):
+    assert Directory([7], [Binding(7, "[fd77::1]:9000", "listens")]).find(member) == 7

@@ -1,0 +1,69 @@
+"""The table of causes, and the observations about the observer that it depends on."""
+
+from __future__ import annotations
+
+from itertools import combinations
+from pathlib import Path
+from typing import get_args
+
+import pytest
+
+from raft_dissect import analyze
+from raft_dissect.cluster.state.causes import Attempt, verdict
+from raft_dissect.results.condition import conditions
+from tests.support.paths import TEST_DATA
+
+BLOCKS = Path(__file__).with_name("verdicts.txt").read_text().strip().split("\n\n")[1:]
+SCENARIOS = {lines[0]: (lines[1:-2], lines[-1]) for lines in map(str.splitlines, BLOCKS)}
+REPORTED = TEST_DATA / "reported"
+
+
+@pytest.mark.parametrize("title", SCENARIOS)
+def test_scenario(title):
+    observed, expected = SCENARIOS[title]
+    assert set(observed) <= set(get_args(Attempt))
+    cause, remaining = verdict(frozenset(observed))
+    assert (cause or f"unconfirmed: {', '.join(remaining)}") == expected
+
+
+def test_silence_never_convicts_a_peer_unless_the_observer_is_reached():
+    responses = {"port refused", "process closed", "process exited", "process unanswered"}
+    others = set(get_args(Attempt)) - responses - {"observer answered", "address rebound"}
+    for size in range(len(others) + 1):
+        for observed in combinations(others, size):
+            assert verdict(frozenset(observed)).cause in (None, "observer_at_fault")
+
+
+def root_causes(name):
+    report = analyze(REPORTED / name)
+    return [found for found in report.root_causes if found.severity != "note"], conditions(report)[0].state
+
+
+@pytest.mark.parametrize("name", ["listener-gone.wire.pcap.xz", "listener-gone.inside.pcapng.xz"])
+def test_a_candidate_that_refuses_connections_is_running(name):
+    """The LXD daemon on 10.66.0.13 lost its listening socket, and requests pre-votes on its old connections."""
+    (finding,), _ = root_causes(name)
+    assert finding.kind == "not_listening"
+
+
+@pytest.mark.parametrize("name", ["name-gone.wire.pcap.xz", "name-gone.inside.pcapng.xz"])
+def test_a_server_without_a_listener_does_not_blame_its_peer(name):
+    """The name of 10.66.0.13 no longer resolves. Its peer 10.66.0.12 is healthy, and follows a leader."""
+    (finding,), state = root_causes(name)
+    assert (finding.kind, finding.servers[1:], state) == ("peers_down", ("10.66.0.12",), "unknown")
+    assert "10.66.0.12 is un" not in finding.text
+
+
+@pytest.mark.parametrize("name", ["new-address-ipv6.wire.pcap.xz", "new-address-ipv6.inside.pcapng.xz"])
+def test_unanswered_neighbour_solicitations_reveal_the_old_address(name):
+    """The capturing server moved from fd77::3 to fd77::33, and its peers still resolve its name to fd77::3."""
+    (finding,), _ = root_causes(name)
+    assert finding.kind == "server_moved"
+    assert "at fd77::33" in finding.text
+    assert "to fd77::3," in finding.text
+
+
+def test_a_cluster_without_voters_holds_no_election():
+    """Four LXD members run, and keep asking each other for the leader."""
+    (finding,), state = root_causes("no-voters.inside.pcapng.xz")
+    assert (finding.kind, finding.servers, state) == ("no_election", ("10.66.0.14",), "unknown")
