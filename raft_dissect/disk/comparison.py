@@ -61,6 +61,7 @@ def compare(assessments: Sequence[Assessment]) -> Comparison:
         _Candidate(assessment.directory.path, assessment.usable, assessment.recovery_index())
         for assessment in assessments
         if assessment.usable and assessment.usable.members and assessment.stored.last_index
+        if not assessment.usable.lacks_beginning
     ]
     if not candidates:
         return Comparison()
@@ -212,7 +213,7 @@ def _reservations(assessments: Sequence[Assessment], best: _Candidate) -> Iterat
     for assessment in assessments:
         path, stored, loss = assessment.directory.path, assessment.stored, assessment.loss()
         is_newer = (stored.highest_term, stored.last_index) > best.rank[:2]
-        if assessment.is_judged and loss.segments and (is_newer or not loss.is_exact):
+        if assessment.is_judged and (stored.lacks_beginning or (loss.segments and (is_newer or not loss.is_exact))):
             yield DiskFinding(
                 "newer_entries_damaged",
                 f"The damaged log of {path} may have been the newest. It reached at least index "

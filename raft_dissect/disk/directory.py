@@ -119,6 +119,14 @@ class Log:
         self.last_index = max([self.snapshot_index, *(span.last for span in spans)])
         self._firsts = [span.first for span in spans]
 
+    @property
+    def lacks_beginning(self) -> bool:
+        """Whether its entries are numbered from 1 by mistake. The first entry of every log is a configuration."""
+        if self.snapshot is not None or not self.spans or self.first_index != 1:
+            return False
+        segment = self.spans[0].segment
+        return segment.intact > 0 and 0 not in dict(segment.configurations)
+
     def terms(self) -> Iterator[tuple[int, int]]:
         """Yield the index and the term of the first entry of each segment and of each term."""
         for first, last, segment in self.spans:

@@ -171,6 +171,13 @@ def _missing_state(assessment: Assessment, log: Log) -> Iterator[DiskFinding]:
             "Unless the cluster is new, do not start this server. Restore the directory, or remove this member from "
             "the cluster and join it again as a new one.",
         )
+    elif log.lacks_beginning:
+        name = log.spans[0].segment.name
+        text = (
+            f"The server will start with wrong indexes and without its database: the files before {name} are missing."
+        )
+        restore = "Do not start it. Restore the directory from a backup, or recover the cluster from another member."
+        yield DiskFinding("log_incomplete", text, _rejoin_or(assessment, restore), (name,))
     elif not log.last_index:
         text = "The server has no log and no snapshot. It waits for a leader, unless it is a cluster's first server."
         advice = "Unless the server is joining, remove it from the cluster and join it again as a new one."

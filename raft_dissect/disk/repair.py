@@ -50,7 +50,8 @@ def plan_repair(directory: Directory, library: Library) -> Plan | None:
 def _is_faithful(directory: Directory, log: Log) -> bool:
     """Whether a log has members, and consists of stored entries at their original indexes."""
     stored = {span.segment: span.first for span in directory.stored_log().spans}
-    return bool(log.members) and all(stored.get(span.segment) == span.first for span in log.spans)
+    is_in_place = all(stored.get(span.segment) == span.first for span in log.spans)
+    return bool(log.members) and is_in_place and not log.lacks_beginning
 
 
 def _candidates(directory: Directory) -> Iterator[list[str]]:

@@ -31,6 +31,7 @@ _RECOVERY = ("membership", "quorum")
 KINDS = {
     "will_not_start": Kind("problem", "damaged", "a file in the data directory prevents the start", _RECOVERY),
     "drops_entries": Kind("problem", "damaged", "the server starts, but silently drops damaged entries", _RECOVERY),
+    "log_incomplete": Kind("problem", "damaged", "the log lacks its beginning, and there is no snapshot", _RECOVERY),
     "new_cluster": Kind("problem", "damaged", "the first server has no data, and creates a new cluster", _RECOVERY),
     "empty_log": Kind("warning", "damaged", "the data directory has no log and no snapshot", _RECOVERY),
     "term_lost": Kind("warning", "damaged", "the stored term and vote are missing or outdated", _RECOVERY),

@@ -2,6 +2,7 @@
 
 Sources: `uv.c`, `uv_segment.c`, `uv_metadata.c` and `start.c` of the releases in `LIBRARIES`, `server.c` of dqlite,
 and `app.go` of go-dqlite v1.11.5. Automatic recovery is assumed to be enabled, which is the default since v0.14.0.
+Only dqlite is built with assertions by default, so the other libraries accept some invalid logs.
 """
 
 from __future__ import annotations
@@ -218,7 +219,7 @@ class _Server:
 
     def _load_closed(self, span: Span, expected: int, *, is_last: bool) -> None:
         segment = span.segment
-        if not 0 < span.first <= span.last:
+        if self._library == "dqlite" and not 0 < span.first <= span.last:
             raise _StartError(segment.name, "has an impossible range of indexes in its name")
         if span.first != expected:
             reason = _gap(expected, span.first) if span.first > expected else "overlaps the previous segment"
@@ -258,7 +259,7 @@ class _Server:
         if log.snapshot and log.snapshot.data.state == "foreign":
             if damage := snapshot_damage(self._directory, log.snapshot):
                 raise _StartError(*damage)
-        elif log.snapshot is None and log.spans and 0 not in dict(log.spans[0].segment.configurations):
+        elif log.lacks_beginning and self._library == "dqlite":
             raise _StartError(log.spans[0].segment.name, "does not start the log, but no earlier file exists")
         changes = [
             (span.segment.name, members)
@@ -270,7 +271,7 @@ class _Server:
             raise _StartError(changes[-1][0], "has an invalid configuration")
         if self._library == "cowsql" and (index := log.term_decrease()) is not None:
             name = next(span.segment.name for span in log.spans if index <= span.last)
-            raise _StartError(name, f"has a lower term at index {index:,} than the previous entry")
+            raise _StartError(name, f"lowers the term at index {index:,}, which aborts a build with assertions")
 
 
 def _gap(expected: int, first: int) -> str:

@@ -66,9 +66,10 @@ def test_the_first_server_fails_without_metadata_if_it_has_its_first_segment(tmp
     assert (found.will_start, found.repair) == (False, None)
 
 
-def test_a_log_without_its_beginning_fails(tmp_path):
+def test_only_dqlite_rejects_a_log_without_its_beginning(tmp_path):
     found = read(tmp_path, build.yaml_files(2, 1, 2, 3) | build.metadata(1) | opened(1, commands(1, 3)))
-    assert (found.will_start, found.repair) == (False, None)
+    assert [start.outcome for start in found.libraries.values()] == ["starts", "fails", "starts"]
+    assert (found.state, kinds(found)[0]) == ("damaged", "log_incomplete")
 
 
 def test_a_repair_handles_several_damages_at_once(tmp_path):
