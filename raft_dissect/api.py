@@ -136,7 +136,7 @@ def _events(dissection: Dissection) -> Iterator[ClusterEvent]:
     from raft_dissect.events.watch import TICK_NS
 
     clusters = Clusters(Analysis)
-    watch = Watch(clusters, dissection)
+    watch = Watch(clusters, dissection, has_view=False)
     following = WatchDriver(clusters, watch, dissection)
     for batch, tick_ns in dissection.beats(TICK_NS, together=True):
         for _, found in following.take(batch, tick_ns):

@@ -81,7 +81,7 @@ def _polls(
     from raft_dissect.events.driver import WatchDriver
     from raft_dissect.events.watch import TICK_NS
 
-    watch = Watch(clusters, run.dissection)
+    watch = Watch(clusters, run.dissection, has_view=False)
     following = WatchDriver(clusters, watch, run.dissection, folding)
     for batch, tick_ns in run.beats(TICK_NS, together=True):
         for now_ns, events in following.take(batch, tick_ns):

@@ -20,6 +20,8 @@ def stalled_handshakes(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
     missing = {absence.server for absence in facts.absences if absence.ended is None}
     missing |= {end for fault in facts.link_faults if fault.ended is None for end in (fault.sender, fault.receiver)}
     for name in (known.name for known in facts.servers if evidence.sees_tls_hellos and known.name not in missing):
+        if evidence.at_port(name, "stalled").last_until(evidence.end.time_ns - HANDSHAKE_NS) is None:
+            continue
         answered = evidence.at_port(name, "greeted").last_until(evidence.end.time_ns)
         since_ns = evidence.since_ns if answered is None else answered.time_ns + 1
         stalled = evidence.at_port(name, "stalled").starts(since_ns, evidence.end.time_ns - HANDSHAKE_NS)

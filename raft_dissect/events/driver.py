@@ -49,7 +49,7 @@ class WatchDriver:
         """Consume the batch that ends at a tick."""
         self._clusters.feed_batch(batch)
         self._watch.note(batch)
-        arriving = self._dissection.arriving()
+        arriving = self._dissection.arriving() if self._clusters.present() else ()  # it visits every connection
         if arriving or tick_ns >= self._due():
             yield tick_ns, self._watch.poll(tick_ns, arriving)
         self._next_ns = tick_ns + TICK_NS

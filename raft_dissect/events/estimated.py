@@ -42,8 +42,9 @@ class EstimatedCluster:
 class EstimatedWatch:
     """Polls the estimated clusters once a second of capture time, and less often while they are idle."""
 
-    def __init__(self, dissection: Dissection) -> None:
+    def __init__(self, dissection: Dissection, *, has_view: bool) -> None:
         self._dissection = dissection
+        self._has_view = has_view
         self._found = EstimatedClusters()
         self.clusters: dict[EstimatedAnalysis, EstimatedCluster] = {}
         self.pace = EstimatedPace(dissection.observations)
@@ -75,7 +76,8 @@ class EstimatedWatch:
     def poll(self, now_ns: int, complete_ns: int, *, is_last: bool) -> Iterator[ClusterEvent]:
         """Yield the events that have become certain. Before `complete_ns`, the capture may have dropped packets."""
         if not self.pace.is_due(now_ns) and not is_last:
-            self._refresh(now_ns)
+            if self._has_view:
+                self._refresh(now_ns)
             return
         known, self.clusters = self.clusters, {}
         for number, analysis in enumerate(self._present(now_ns)):

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 POLL_NS = SECOND_NS
 _IDLE_NS = 60 * SECOND_NS
 """Polling slows down after this long with only heartbeats. All timeouts used in the diagnosis are shorter than this."""
-_MAX_INTERVAL_NS = 300 * SECOND_NS
+_MAX_INTERVAL_NS = 3600 * SECOND_NS
 """Even an idle cluster is polled this often, because its round-trip times may change."""
 
 

@@ -40,6 +40,8 @@ HISTORY_NS = 600_000_000_000
 """How much history the analysis retains, in nanoseconds."""
 _FORGET_NS = 300_000_000_000
 """The interval at which older history is dropped."""
+_IDLE_DIAGNOSIS_NS = 3_600_000_000_000
+"""A cluster that replicates no entries is diagnosed this often. Only its median round-trip times can change."""
 _RESYNC_NS = 2_000_000_000
 """For this many nanoseconds after a packet drop, reassembly may still be holding back messages behind the gap."""
 _FOLD_NS = 1_000_000_000
@@ -84,6 +86,12 @@ class _ClusterState:
         self.is_diagnosed = True
         """Whether the findings have been updated since the latest poll."""
         self.diagnosed_ns = 0
+        self.entries = 0
+        """The number of entries that had been sent at the latest diagnosis."""
+
+
+def _entries(analysis: Analysis) -> int:
+    return sum(progress.entries for progress in analysis.replication.progresses())
 
 
 class Watch:
@@ -93,13 +101,14 @@ class Watch:
     did. History older than `HISTORY_NS` is dropped to bound memory use.
     """
 
-    def __init__(self, analyses: Analyses, dissection: Dissection | None = None) -> None:
+    def __init__(self, analyses: Analyses, dissection: Dissection | None = None, *, has_view: bool = True) -> None:
         """The caller must feed each batch to `analyses`, and then pass it to `note`.
 
         If `dissection` is given, the report's findings are also emitted as events. If the dissection was created with
-        `watch_sealed`, the estimates for encrypted clusters are emitted too.
+        `watch_sealed`, the estimates for encrypted clusters are emitted too. With `has_view`, their facts are also
+        kept current between polls, for a display.
         """
-        self.estimated = None if dissection is None else EstimatedWatch(dissection)
+        self.estimated = None if dissection is None else EstimatedWatch(dissection, has_view=has_view)
         self._analyses = analyses
         self._clients = None if dissection is None else dissection.observations.clients
         self._emitted: dict[tuple[object, ...], int] = {}
@@ -218,13 +227,20 @@ class Watch:
         for number, analysis in enumerate(analyses):
             state = self._clusters[analysis]
             findings = state.findings = state.findings or FindingEvents()
-            is_due = now_ns >= self._diagnosis_ns(state) or now_ns - self._forgot_ns >= _FORGET_NS
+            is_due = now_ns >= self._diagnosis_ns(state) or self._is_review_due(analysis, state, now_ns)
             facts = analysis.facts(now_ns) if is_due or is_last else None
             if facts is not None:
                 if not state.diagnosed_ns:
                     findings = state.findings = self.estimated.hand_over(facts) or findings
-                state.is_diagnosed, state.diagnosed_ns = True, now_ns
+                state.is_diagnosed, state.diagnosed_ns, state.entries = True, now_ns, _entries(analysis)
                 yield from findings.poll(facts, analysis.evidence(now_ns), number, is_last=is_last)
+
+    def _is_review_due(self, analysis: Analysis, state: _ClusterState, now_ns: int) -> bool:
+        """Whether a steady cluster's latencies should be diagnosed before its history is trimmed."""
+        if now_ns - self._forgot_ns < _FORGET_NS:
+            return False
+        is_recent = now_ns - state.changed_ns <= HISTORY_NS + _FORGET_NS
+        return is_recent or _entries(analysis) != state.entries or now_ns - state.diagnosed_ns >= _IDLE_DIAGNOSIS_NS
 
     def _diagnosis_ns(self, state: _ClusterState) -> int:
         """Return the time at which a cluster's findings are next due for an update, if nothing else happens."""
