@@ -48,30 +48,18 @@ class EstimatedWatch:
         self._found = EstimatedClusters()
         self.clusters: dict[EstimatedAnalysis, EstimatedCluster] = {}
         self.pace = EstimatedPace(dissection.observations)
-        self._unfinished: list[EstimatedCluster] = []
 
     def note(self, batch: MessageBatch) -> None:
         """Record the failed connection attempts in a batch."""
         self._found.feed(batch)
         self.pace.note(batch)
 
-    def stop(self) -> None:
-        """Drop the estimates, because readable Raft messages have arrived."""
-        self._unfinished += [cluster for cluster in self.clusters.values() if cluster.findings.is_pending]
+    def stop(self) -> list[FindingEvents]:
+        """Drop the estimates, because readable Raft messages have arrived, and return their findings."""
+        findings = [cluster.findings for cluster in self.clusters.values()]
         self.clusters.clear()
         self.pace.cancel()
-
-    def hand_over(self, facts: ClusterFacts) -> FindingEvents | None:
-        """Return, once, the unfinished findings of the estimated cluster that has become readable as `facts`.
-
-        Without them, a finding that began in the estimate would never end. None if there are no such findings.
-        """
-        hosts = {name for server in facts.servers for name in (server.name, server.host)}
-        for cluster in self._unfinished:
-            if any(server.name in hosts for server in cluster.facts.servers):  # estimated servers are named by host
-                self._unfinished.remove(cluster)
-                return cluster.findings
-        return None
+        return findings
 
     def poll(self, now_ns: int, complete_ns: int, *, is_last: bool) -> Iterator[ClusterEvent]:
         """Yield the events that have become certain. Before `complete_ns`, the capture may have dropped packets."""

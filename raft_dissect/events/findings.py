@@ -48,6 +48,21 @@ class FindingEvents:
         """For each key, the time at which its last emitted finding ended."""
         self.lasting: Sequence[Finding] = ()
         """The root causes at the last poll."""
+        self._hosts: set[str] = set()
+        """The hosts of the cluster's servers at the last poll."""
+
+    def adopt(self, orphans: Sequence[FindingEvents], facts: ClusterFacts) -> list[FindingEvents]:
+        """Take over the findings of the clusters that have turned out to be this one, and return the other `orphans`.
+
+        Otherwise a finding would never end if its cluster became readable, or was merged with another.
+        """
+        hosts = _hosts_of(facts)
+        for orphan in orphans:
+            if orphan._hosts & hosts:
+                self._pending = orphan._pending | self._pending
+                self._open = orphan._open | self._open
+                self._closed = orphan._closed | self._closed
+        return [orphan for orphan in orphans if not orphan._hosts & hosts]
 
     @property
     def is_pending(self) -> bool:
@@ -59,7 +74,7 @@ class FindingEvents:
         now = evidence.end
         history = len(facts.elections) + len(facts.configurations) + sum(len(path.events) for path in facts.paths)
         self.due_ns = now.time_ns + max(_POLL_NS, _NS_PER_FACT * history)
-        self.lasting = diagnose_cluster(facts, evidence)
+        self.lasting, self._hosts = diagnose_cluster(facts, evidence), _hosts_of(facts)
         found = [finding for finding in flattened(self.lasting) if not KINDS[finding.kind].of_capture]
         yield from self._resolved(found, facts, cluster)
         roots = [finding for finding in found if finding.caused_by is None and finding.severity != "note"]
@@ -133,6 +148,11 @@ class FindingEvents:
                 yield self._end(key, emitted._replace(ended=now), now, cluster)
             else:
                 del self._open[key]  # the finding has been evicted from the history
+
+
+def _hosts_of(facts: ClusterFacts) -> set[str]:
+    """Return the hosts of a cluster's servers. Unlike ids, they do not repeat in other clusters."""
+    return {name for server in facts.servers for name in (server.name, server.host) if isinstance(name, str)}
 
 
 def _continuations(key: _Key, emitted: Finding, found: Sequence[Finding], facts: ClusterFacts) -> list[Finding]:

@@ -42,6 +42,7 @@ _FORGET_NS = 300_000_000_000
 """The interval at which older history is dropped."""
 _IDLE_DIAGNOSIS_NS = 3_600_000_000_000
 """A cluster that replicates no entries is diagnosed this often. Only its median round-trip times can change."""
+_MAX_ORPHANS = 16
 _RESYNC_NS = 2_000_000_000
 """For this many nanoseconds after a packet drop, reassembly may still be holding back messages behind the gap."""
 _FOLD_NS = 1_000_000_000
@@ -114,6 +115,8 @@ class Watch:
         self._emitted: dict[tuple[object, ...], int] = {}
         self._endings: Endings = {}
         self._clusters: dict[Analysis, _ClusterState] = {}
+        self._orphans: list[FindingEvents] = []
+        """The unfinished findings of clusters that are no longer present, until another cluster adopts them."""
         self._waiting: list[ClusterEvent] = []
         self._gaps: dict[tuple[str, int | None], int] = {}
         self._pace = Pace()
@@ -221,7 +224,11 @@ class Watch:
         if not analyses:
             yield from self.estimated.poll(now_ns, self._complete_ns, is_last=is_last)
             return
-        self.estimated.stop()
+        merged = [
+            self._clusters.pop(analysis).findings for analysis in list(self._clusters) if analysis not in analyses
+        ]
+        self._orphans += (found for found in (*self.estimated.stop(), *merged) if found and found.is_pending)
+        del self._orphans[:-_MAX_ORPHANS]
         from raft_dissect.events.findings import FindingEvents  # imported lazily: `messages` does not need it
 
         for number, analysis in enumerate(analyses):
@@ -230,8 +237,7 @@ class Watch:
             is_due = now_ns >= self._diagnosis_ns(state) or self._is_review_due(analysis, state, now_ns)
             facts = analysis.facts(now_ns) if is_due or is_last else None
             if facts is not None:
-                if not state.diagnosed_ns:
-                    findings = state.findings = self.estimated.hand_over(facts) or findings
+                self._orphans = findings.adopt(self._orphans, facts)
                 state.is_diagnosed, state.diagnosed_ns, state.entries = True, now_ns, _entries(analysis)
                 yield from findings.poll(facts, analysis.evidence(now_ns), number, is_last=is_last)
 

@@ -90,3 +90,10 @@ def test_a_finding_that_gets_a_better_explanation_is_superseded():
         ("finding_ended", "server_unresponsive", "large_packets_lost"),
     ]
     assert "resolved:" not in run("events", file).out
+
+
+def test_a_finding_ends_although_its_cluster_was_merged_with_another():
+    """The capture begins while the former leader is unplugged, so its peers first seem to be a cluster of their own."""
+    file = TEST_DATA / "drills" / "0312-go-tls-3-unplug-leader-ends" / "at2.process+wire.late.pcapng.gz"
+    events = [event["event"] for event in run("events", "--json", str(file)).records if "severity" in event]
+    assert events.count("finding_begun") == events.count("finding_ended") > 0
