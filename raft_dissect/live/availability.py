@@ -13,8 +13,10 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.results.condition import Condition
 
+_ELECTION_TIMEOUTS = 2
+"""The randomized timeout is below this multiple of the election timeout. By then, a voter has given its leader up."""
 _RETIRED_ELECTIONS = 8
-"""A server that lost its leader this many election timeouts ago, without any sign of a fault, has become a spare."""
+"""A server that lost its leader this many election rounds ago, without any sign of a fault, has become a spare."""
 _BLIND_CAUSES = ("unseen_leader", "unreadable", "dropped")
 """The causes of `LeaderUnknown` that mean that the server may be receiving heartbeats that the capture lacks."""
 
@@ -84,12 +86,13 @@ class AvailabilityTracker:
             self._restart_wait(now_ns)
             return None
         self._is_disturbed = self._is_disturbed or self._shows_fault(facts, condition)
-        waited_ns, timeout_ns = now_ns - self._waiting_since_ns, facts.timing.campaign_ns
-        if self._is_disturbed and (waited_ns >= timeout_ns or self.present.has_leader is False):
+        waited_ns = now_ns - self._waiting_since_ns
+        timeouts = waited_ns / 1e9 / facts.election_timeout_seconds
+        if self._is_disturbed and (timeouts >= _ELECTION_TIMEOUTS or self.present.has_leader is False):
             return False
-        if waited_ns >= _RETIRED_ELECTIONS * timeout_ns:
+        if waited_ns >= _RETIRED_ELECTIONS * facts.timing.campaign_ns:
             self._leader = None
-        return self.present.has_leader if waited_ns < 2 * timeout_ns else None
+        return self.present.has_leader if timeouts < _ELECTION_TIMEOUTS + 1 else None
 
     def _restart_wait(self, now_ns: int) -> None:
         self._waiting_since_ns, self._is_disturbed = now_ns, False
