@@ -101,7 +101,7 @@ def _process_event(event: ProcessEvent, names: Names) -> ProcessEvent:
 
 
 def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
-    """Like `_process_event`. The members' names are dropped, and so is the name of a damaged file."""
+    """Like `_process_event`. The members' names are dropped, and the name of a damaged file is replaced."""
 
     def pseudonym(address: str) -> str:
         return names.advertised(address.encode()).decode(errors="replace")
@@ -131,6 +131,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         free_bytes=facts.free_bytes,
         is_read_only=facts.is_read_only,
         is_damaged=facts.is_damaged,
+        blocking_file=facts.blocking_file and "(anonymized)",
         probes=facts.probes
         and tuple(Probe(pseudonym(old.address), old.outcome, old.not_before, old.not_after) for old in facts.probes),
     )

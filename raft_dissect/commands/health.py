@@ -37,7 +37,6 @@ if TYPE_CHECKING:
     from raft_dissect.report.times import Clock
     from raft_dissect.results.condition import Condition
     from raft_dissect.values import MemberList
-    from raft_dissect.values.host import HostFacts
 
 _EPILOG = """\
 Without FILE, -i or --process, the local server is detected. FILE is a pcap or pcapng file. IFACE is an interface
@@ -214,7 +213,7 @@ def _capture(options: argparse.Namespace) -> int:
     members = load_members(options, detected.members if detected else None)
     is_idle, running = local is None or stopped is not None, RunningTime()
     with ExitStack() as stack:
-        capture, facts = _open(options, local, members, stack)
+        capture = _open(options, local, members, stack)
         key_log = open_key_log(options)
         import_all(_IMPORTED_LATER)
         drop_privileges(options.user, is_loaded=True)
@@ -226,8 +225,9 @@ def _capture(options: argparse.Namespace) -> int:
             tls_keys=key_log,
             watch_sealed=True,
             time=running,
-            members=None if facts is not None and facts.members else members,  # inspections keep it up to date
+            members=members if options.members else None,
         )
+        dissection.observations.supplied_members = members  # until an inspection supplies a better list
         stop = _IDLE if is_idle else _stop_rule(options, deadline)
         report = _watch(dissection, stop, options, detected)
         is_unexplained = not (report.clusters or any(facts.hosts for facts in report.all_clusters))
@@ -240,21 +240,23 @@ def _capture(options: argparse.Namespace) -> int:
 
 def _open(
     options: argparse.Namespace, local: LocalMember | None, members: MemberList | None, stack: ExitStack
-) -> tuple[Capturing, HostFacts | None]:
-    """Start the inspection and the capture. Also return the first facts, if there are any."""
+) -> Capturing:
+    """Start the inspection and the capture."""
+    from raft_dissect.commands.local_member import inspect_once, with_inspection
     from raft_dissect.host.capture import IdleCapture, InspectedCapture
     from raft_dissect.host.inspection import Target
     from raft_dissect.host.watch import HostWatch
 
     detected, stopped = local or (None, None)
     if not (detected or stopped or options.probe):
-        return stack.enter_context(open_source(options, None)), None
+        capture = stack.enter_context(open_source(options, None))
+        return with_inspection(capture, members, inspect_once(options, None, members))[0]
     target = Target(detected and detected.server, stopped, members.members if members and options.members else None)
     watch = stack.enter_context(HostWatch(target, options.user, probes=options.probe))  # before any thread starts
     is_idle = local is None or stopped is not None
     capture = stack.enter_context(IdleCapture() if is_idle else open_source(options, detected))
-    facts = watch.wait(None) if is_idle else watch.wait()
-    return capture if facts is None else InspectedCapture(capture, facts, lambda: watch.wait(0)), facts
+    facts = watch.wait(None if is_idle else 0)
+    return InspectedCapture(capture, facts, lambda: watch.wait(0))
 
 
 def _unprobed(dissection: Dissection) -> list[str]:
@@ -309,8 +311,9 @@ def _watch(dissection: Dissection, stop: _StopRule, options: argparse.Namespace,
             return report
         inspected = [inspection.facts for inspection in dissection.inspections.values()]
         is_probing = options.probe and any(facts.members and facts.probes is None for facts in inspected)
+        is_pending = is_probing or ((options.probe or detected is not None) and not inspected)
         is_final = not (options.seconds or options.wait or options.local or has_doubts)
-        if not is_probing and (worst(found) in stop.states or (is_final and sees_all_it_can(report, found, detected))):
+        if not is_pending and (worst(found) in stop.states or (is_final and sees_all_it_can(report, found, detected))):
             return report
         builder.forget(tick_ns - _HISTORY_NS, dissection)
     return builder.report(dissection)

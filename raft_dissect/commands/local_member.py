@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.commands.capturing import detect
 from raft_dissect.commands.exits import usage
+from raft_dissect.commands.members import add_names
 
 if TYPE_CHECKING:
     import argparse
@@ -87,16 +88,24 @@ def _stopped(options: argparse.Namespace) -> list[str]:
 
 
 def inspect_once(options: argparse.Namespace, detected: Sources | None, members: MemberList | None) -> HostFacts | None:
-    """Inspect the detected server, before root is dropped. `members` is the result of `load_members`."""
+    """Inspect the detected server, before root is dropped. `members` is the result of `load_members`.
+
+    Without a detected server, the facts are only that member list, so that written files include it.
+    """
+    from raft_dissect.values.host import HostFacts
+
     if detected is None:
-        return None
+        return members and HostFacts(members.members)
     from raft_dissect.host.inspection import Target
     from raft_dissect.host.watch import HostWatch
 
     target = Target(detected.server, members=members.members if members and options.members else None)
     with HostWatch(target, options.user) as watch:
         facts = watch.wait()
-    return facts if facts is not None and facts.members else None
+    if facts is None or not facts.members:
+        return None
+    add_names(options, facts.members)
+    return facts
 
 
 def with_inspection(

@@ -9,7 +9,7 @@ from raft_dissect.util import addresses
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Collection, Iterator, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from raft_dissect.values import Member, MemberList
 
@@ -35,17 +35,24 @@ def load_members(options: argparse.Namespace, default: MemberList | None = None)
 
         found = read_members(options.members)
     if found is not None:
-        options.name = [*_names(found.members, dict(options.name)), *options.name]
+        add_names(options, found.members)
     return found
 
 
-def _names(members: Sequence[Member], named: Collection[str]) -> Iterator[tuple[str, str]]:
+def add_names(options: argparse.Namespace, members: Sequence[Member]) -> None:
+    """Merge the members' names into the `--name` option, which takes precedence."""
+    options.name = [*_names(members, dict(options.name)), *options.name]
+
+
+def _names(members: Sequence[Member], named: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     """Yield each member's address and host with its name, except those in `named`, which `--name` has set."""
-    hosts = [addresses.split(member.address)[0] for member in members]
-    members_on = Counter(hosts)
-    for member, host in zip(members, hosts, strict=True):
-        if member.name is None or member.address in named or host in named:
-            continue
-        yield member.address, member.name
-        if members_on[host] == 1:  # a server whose handshake was not captured is known by its host alone
-            yield host, member.name
+    from raft_dissect.values.members import member_names  # imported lazily: start-up time
+
+    hosts = {member: (addresses.split(member.address)[0], *(member.resolved or ())) for member in members}
+    members_on = Counter(host for each in hosts.values() for host in each)
+    for member, name in member_names(members).items():
+        # A server whose handshake was not captured is known by its host alone.
+        keys = [member.address, *(host for host in hosts[member] if members_on[host] == 1)]
+        given = next((named[key] for key in (member.address, *hosts[member]) if key in named), None)
+        if given in (None, name):
+            yield from ((key, name) for key in keys)

@@ -14,6 +14,7 @@ from raft_dissect.capture.running_time import RunningTime
 from raft_dissect.commands.capturing import detect, import_all, log, open_source, warn_of_silence, yield_to_servers
 from raft_dissect.commands.exits import FINE, usage
 from raft_dissect.commands.live import ended_after, open_metrics
+from raft_dissect.commands.local_member import inspect_once, with_inspection
 from raft_dissect.commands.members import load_members
 from raft_dissect.dissection import Dissection
 from raft_dissect.live.loop import Loop
@@ -59,8 +60,10 @@ def record(options: argparse.Namespace) -> int:
     members = load_members(options, detected.members if detected else None)
     databases = database_devices([str(detected.server.pid)] if detected else options.process or ())
     directory, running = Directory(options.dir), RunningTime()
+    facts = inspect_once(options, detected, members)
     with ExitStack() as stack:
         capture = stack.enter_context(open_source(options, detected, _KERNEL_RING, clients=options.clients))
+        capture, members = with_inspection(capture, members, facts)
         yield_to_servers()
         capture.read_in_batches()
         metrics = open_metrics(options, running, stack)

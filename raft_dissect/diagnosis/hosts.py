@@ -81,6 +81,8 @@ def _membership(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterat
             "not_a_member", name, text, "If it was removed by mistake, read `raft-dissect explain membership`."
         )
     elif is_uncontacted(facts, view) and not lacks_address(facts, view) and _accepts_connections(view):
+        if any(_certificates(view)):
+            return
         text = "has no connection from its peers: a majority of the voters responds to its probes."
         advice = "Check the address that they have for it, its firewall, and whether it is still a member."
         yield _finding("not_contacted", name, text, advice)
@@ -94,7 +96,7 @@ def _accepts_connections(view: HostView) -> bool:
 def _process(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[Finding]:
     host, process = view.facts, view.facts.process
     is_absent = any(absence.server == name and absence.evidence == "host" for absence in facts.absences)
-    if process is None:
+    if process is None or view.is_stopped:
         if is_absent:
             yield _not_running(facts, view, name)
         return
@@ -139,10 +141,12 @@ def _on(view: HostView) -> str:
 def _probes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     inspected = {other.server for other in facts.hosts if not _accepts_connections(other)}
     peers = [(name, probe) for name, probe in view.probes if name != view.server]
-    unreached = [name for name, probe in peers if probe.outcome in _UNREACHED and not is_sending(facts, name)]
-    if view.server is not None and unreached and len(unreached) == len(peers):
+    unreached = [name for name, probe in peers if probe.outcome in _UNREACHED]
+    misses_voter = any(name in unreached and member.role != "spare" for name, member in facts.listed)
+    is_alone = misses_voter and len(unreached) == len(peers) and (len(peers) > 1 or not has_leader(facts, view))
+    if view.server is not None and is_alone:
         if not lacks_address(facts, view):
-            text = f"reaches no other member: the probes of {servers(unreached)} failed."
+            text = f"cannot connect to any other member: the probes of {servers(unreached)} failed."
             yield _finding("probe_failed", view.server, text, "Check its own link and firewall, and then the others.")
         return
     for name, probe in view.probes:

@@ -118,7 +118,7 @@ def _direct(meaning: str, *topics: str, effects: tuple[str, ...] = ()) -> Kind:
 
 
 KINDS: dict[str, Kind] = {
-    "not_running": _direct("the local server is not running", "logs", effects=_ABSENCE_EFFECTS),
+    "not_running": _direct("the local server is not running, or cannot start", "logs", effects=_ABSENCE_EFFECTS),
     "process_stalled": _direct("the local server is paused, or starved of CPU, memory or I/O", "starvation"),
     "out_of_files": _direct("the local server has no free file descriptors", "open-files"),
     "no_listener": _direct("the local server has no listening socket", "logs", effects=_UNREACHABLE_EFFECTS),

@@ -26,8 +26,11 @@ _PRODUCT_DIRECTORIES = (
 _HOME_VARIABLES = ("LXD_DIR", "INCUS_DIR")
 
 
-def local_directories() -> list[str]:
-    """Return the products' Raft directories that exist, and those of running servers. Raises PermissionError."""
+def local_directories(*, with_empty: bool = False) -> list[str]:
+    """Return the products' Raft directories that exist, and those of running servers. Raises PermissionError.
+
+    `with_empty` includes empty ones, such as that of an LXD spare.
+    """
     paths = [f"{home}/database/{LXD_RAFT_DIRECTORY}" for name in _HOME_VARIABLES if (home := os.environ.get(name))]
     paths += _PRODUCT_DIRECTORIES
     for server in find_servers().servers if os.path.isdir("/proc") else ():
@@ -39,7 +42,7 @@ def local_directories() -> list[str]:
     found: dict[tuple[int, int], str] = {}
     for path in paths:
         with suppress(FileNotFoundError, NotADirectoryError):
-            if os.listdir(path):
+            if os.listdir(path) or with_empty:
                 status = os.stat(path)
                 found.setdefault((status.st_dev, status.st_ino), path)
     return [*found.values()]

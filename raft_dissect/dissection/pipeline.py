@@ -334,12 +334,15 @@ class Dissection:
         return MessageBatch.of(engine.feed_process(item) if isinstance(item, ProcessEvent) else engine.feed(item))
 
     def _inspected(self, facts: HostFacts, place: Place) -> None:
-        """Keep an inspection. Unless the user supplied a member list, the one with the newest roles replaces it."""
+        """Keep an inspection. The newest member list is used; a supplied one only gets its resolved names."""
         key = facts.own and facts.own.address
         first = self.inspections.pop(key).first if key in self.inspections else place
         put(self.inspections, key, Inspection(facts, first, place), _MAX_HOSTS)
         newest = newest_members(self.inspections.values())
-        if self.members is None and newest:
+        if self.members is not None:
+            resolved = {member.address: member.resolved for member in newest}
+            newest = tuple(member._replace(resolved=resolved.get(member.address)) for member in self.members.members)
+        if newest:
             self.observations.supplied_members = MemberList(newest)
 
     def _problem(self, problem: CaptureProblem) -> Diagnostic:

@@ -24,7 +24,9 @@ _IDLE_SECONDS = 0.05
 class InspectedCapture(Capturing):
     """Passes on the items of another capture. Each inspection follows an item, and has its time."""
 
-    def __init__(self, inner: Capturing, first: HostFacts, poll: Callable[[], HostFacts | None] | None = None) -> None:
+    def __init__(
+        self, inner: Capturing, first: HostFacts | None, poll: Callable[[], HostFacts | None] | None = None
+    ) -> None:
         """`poll` returns newer facts if there are any, and must not block."""
         super().__init__(inner.files, inner.names, inner.shutdown)
         self._inner, self._first, self._poll = inner, first, poll
@@ -51,7 +53,7 @@ class InspectedCapture(Capturing):
         return self._inner.interface_statistics()
 
     def _all_items(self) -> Generator[LiveItem, None, None]:
-        facts: HostFacts | None = self._first
+        facts = self._first
         for item in self._inner.blocks():
             self.frame = self._inner.frame
             if isinstance(item, PacketBlock):

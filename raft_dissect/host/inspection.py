@@ -17,8 +17,8 @@ from raft_dissect.capture.processes.finding import KNOWN, WILDCARDS, sockets_of
 from raft_dissect.disk.analysis import analyze_directories
 from raft_dissect.disk.segments import NAME as SEGMENT_NAME
 from raft_dissect.disk.small_files import CLUSTER, JOIN, MemberFile
-from raft_dissect.disk.sources import read_small_files, stored_configuration
-from raft_dissect.disk.startup import newest_metadata
+from raft_dissect.disk.sources import read_directories, read_small_files, stored_configuration
+from raft_dissect.disk.startup import likely_library, newest_metadata, start
 from raft_dissect.host.probes import ip_addresses
 from raft_dissect.util.addresses import canonical, is_place, split
 from raft_dissect.util.units import SECOND_NS
@@ -110,8 +110,10 @@ def _stored_facts(target: Target) -> HostFacts:
     if server is not None:
         with suppress(OSError, ValueError, IndexError):  # it has just exited
             facts = facts._replace(process=_process(server.pid))
-    elif folder is not None:
+    if folder is not None and server is None:
         facts = _with_damage(facts, folder)
+    elif folder is not None and server is not None and not server.sockets:
+        facts = facts._replace(blocking_file=_endless_start(folder))
     return facts
 
 
@@ -196,8 +198,8 @@ def _completed(member: Member, listed: Sequence[Member]) -> Member:
 def _is_list_newer(folder: str) -> bool:
     is_lxd = os.path.basename(folder) == LXD_RAFT_DIRECTORY
     written_ns = os.lstat(os.path.join(folder, f"../{LXD_DATABASE}" if is_lxd else CLUSTER)).st_mtime_ns
-    segments = (entry for entry in os.scandir(folder) if SEGMENT_NAME.fullmatch(entry.name))
-    return all(entry.stat(follow_symlinks=False).st_mtime_ns < written_ns for entry in segments)
+    segments = filter(SEGMENT_NAME.fullmatch, os.listdir(folder))
+    return all(os.lstat(os.path.join(folder, name)).st_mtime_ns < written_ns for name in segments)
 
 
 def _with_file_system(facts: HostFacts, folder: str, server: LocalServer | None) -> HostFacts:
@@ -214,7 +216,20 @@ def _with_damage(facts: HostFacts, folder: str) -> HostFacts:
     except CaptureError:
         return facts
     prediction = report.libraries.get(report.library)
-    return facts._replace(is_damaged=report.state == "damaged", blocking_file=prediction and prediction.file)
+    is_spare = facts.own is not None and facts.own.role == "spare"  # it needs no log
+    is_damaged = report.state == "damaged" and not is_spare
+    return facts._replace(is_damaged=is_damaged, blocking_file=prediction and prediction.file)
+
+
+def _endless_start(folder: str) -> str | None:
+    """Return the damaged file, if any, that keeps a running server in the busy loop of its start."""
+    with suppress(CaptureError):
+        directory = read_directories(folder)[0]
+        failure = start(directory, likely_library(directory)).failure
+        # Only a snapshot can be judged while its server runs, because segments change.
+        if failure is not None and failure.outcome == "hangs" and failure.file.startswith("snapshot-"):
+            return failure.file
+    return None
 
 
 def _process(pid: int) -> ServerProcess:
@@ -223,14 +238,24 @@ def _process(pid: int) -> ServerProcess:
     limit = re.search(r"^Max open files +(\d+)", Path(f"/proc/{pid}/limits").read_text(), re.MULTILINE)
     return ServerProcess(
         started_ns=boot_ns + int(fields[_STARTED_FIELD]) * SECOND_NS // os.sysconf("SC_CLK_TCK"),
-        is_paused=fields[0] == b"T" or "frozen 1" in _cgroup_file(pid, "cgroup.events"),
+        is_paused=fields[0] == b"T" or _is_frozen(pid),
         open_files=len(os.listdir(f"/proc/{pid}/fd")),
         max_open_files=int(limit[1]) if limit else None,
-        stalled_on=tuple(resource for resource, name in _PRESSURE_FILES.items() if is_stalled(_cgroup_file(pid, name))),
+        stalled_on=tuple(
+            resource for resource, name in _PRESSURE_FILES.items() if _is_stalled(_cgroup_file(pid, name))
+        ),
     )
 
 
-def is_stalled(pressure: str) -> bool:
+def _is_frozen(pid: int) -> bool:
+    """Whether the process waits in the freezer of cgroup v1 or v2. Containers often lack the cgroup's own files."""
+    with suppress(OSError):
+        if re.search("freezer|refrigerator", Path(f"/proc/{pid}/wchan").read_text()):
+            return True
+    return "frozen 1" in _cgroup_file(pid, "cgroup.events")
+
+
+def _is_stalled(pressure: str) -> bool:
     """Whether a pressure file says that no task of the cgroup could run for most of the last ten seconds."""
     full = re.search(r"^full avg10=(\d+\.\d+)", pressure, re.MULTILINE)
     return full is not None and float(full[1]) >= _STALLED_PERCENT

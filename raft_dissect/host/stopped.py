@@ -22,7 +22,7 @@ def stopped_directories(ports: Collection[int] | None) -> list[str]:
     With `ports`, the member's address must have one of them. Raises OSError.
     """
     found = []
-    for folder in local_directories():
+    for folder in local_directories(with_empty=True):
         own = read_small_files(folder).own
         is_clustered = own is not None and is_place(own.address)
         if own and is_clustered and (not ports or split(own.address)[1] in map(str, ports)) and not is_in_use(folder):

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.audit.builder import AuditBuilder
     from raft_dissect.cluster import Analysis
-    from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, ServerFact
     from raft_dissect.cluster.state.server_states import State
     from raft_dissect.diagnosis import Finding
     from raft_dissect.events import Watch
@@ -55,7 +55,7 @@ class ClusterPoller:
         found = dict(self._decoded(now_ns)) or dict(self._estimated(now_ns))
         self._trackers = {source: tracker for source, tracker in self._trackers.items() if source in found}
         return PolledClusters(
-            tuple(state if present is None else _led_by(state, present.leader) for state, present in found.values()),
+            tuple(state if present is None else _completed(state, present) for state, present in found.values()),
             {state.number: present for state, present in found.values() if present is not None},
             {found[source][0].number: tracker.present for source, tracker in self._trackers.items()},
         )
@@ -107,12 +107,11 @@ def _estimated_server(server: ServerFact, facts: ClusterFacts, found: Condition)
     seen_ns = (server.last_seen and server.last_seen.time_ns) or None
     is_recent = seen_ns is not None and facts.end is not None and facts.end.time_ns - seen_ns <= FOLLOWING_NS
     is_absent = any(absence.server == server.name for absence in found.absences)
-    is_voter = found.members is not None and found.members.is_known and server.name in found.members.voters
     return ServerState(
         name=server.name,
         address=server.addresses[0] if server.addresses else str(server.name),
         state="follower" if found.leader is not None and is_recent and not is_absent else "unknown",
-        role="voter" if is_voter else None,
+        role=None,
         term=None,
         last_index=None,
         commit=None,
@@ -122,13 +121,15 @@ def _estimated_server(server: ServerFact, facts: ClusterFacts, found: Condition)
     )
 
 
-def _led_by(cluster: ClusterState, leader: ServerName | None) -> ClusterState:
-    """Return the cluster state with the given server as its only leader."""
-    if cluster.leader == leader:
-        return cluster
+def _completed(cluster: ClusterState, found: Condition) -> ClusterState:
+    """Return the cluster state with the condition's leader as its only one, and with the roles of a member list."""
+    leader, roles = found.leader, {row.server: row.role for row in found.table}
 
     def state(server: ServerState) -> State:
         return "leader" if server.name == leader else "unknown" if server.state == "leader" else server.state
 
-    servers = tuple(server._replace(state=state(server)) for server in cluster.servers)
+    servers = tuple(
+        server._replace(state=state(server), role=roles.get(server.name) if server.role is None else server.role)
+        for server in cluster.servers
+    )
     return cluster._replace(leader=leader, servers=servers)

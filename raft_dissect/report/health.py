@@ -72,7 +72,8 @@ def _line(condition: Condition, clock: Clock) -> str:
         remarks = (*catching_up(condition), *condition.remarks)
         return "; ".join((f"unknown: {condition.reason}", *remarks, f"{condition.next_step}{estimate}"))
     since = "" if condition.since is None else f"since {clock.time(condition.since.time_ns, 0)}"
-    parts = [] if condition.members is None else [members_up(condition.members, leads=condition.leader is not None)]
+    members = condition.members
+    parts = [members_up(members, leads=condition.leader is not None)] if members and members.voters else []
     if condition.leader is None:
         head = f"no leader {since}".rstrip() + ": "
     else:

@@ -7,13 +7,13 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.util.addresses import is_loopback, is_place, split
+from raft_dissect.values.members import member_names
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from raft_dissect.cluster import Analysis, Identities
     from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName
-    from raft_dissect.values import Member
 
 _LONG_ID = 6
 """Ids with at least this many digits are not used as names."""
@@ -131,19 +131,13 @@ class ServerNames:
 def names_in(clusters: Iterable[ClusterFacts], given: Mapping[str, str] | None = None) -> ServerNames:
     """Return the names of the servers in finished results; `given` is as for `ServerNames`."""
     clusters = list(clusters)
-    listed = {
-        str(name): member.name or split(member.address)[0]
-        for facts in clusters
-        for name, member in facts.listed
-        if member.name or (member.resolved is not None and _has_own_host(member, facts))
-    }
+    listed: dict[str, str] = {}
+    for facts in clusters:
+        names = member_names([member for _, member in facts.listed])
+        listed |= {str(server): names[member] for server, member in facts.listed if member in names}
     return ServerNames(given, listed).learn(
         (server.name, addresses_of(server)) for facts in clusters for server in facts.servers
     )
-
-
-def _has_own_host(member: Member, facts: ClusterFacts) -> bool:
-    return sum(split(other.address)[0] == split(member.address)[0] for _, other in facts.listed) == 1
 
 
 def addresses_of(server: ServerFact) -> list[str]:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.cluster.estimated.discovery import EstimatedClusters
-from raft_dissect.cluster.state.hosts import with_members
+from raft_dissect.cluster.state.hosts import with_hosts
 from raft_dissect.content.writes import Samples
 from raft_dissect.diagnosis import diagnose
 from raft_dissect.diagnosis.causes import flattened
@@ -90,9 +90,9 @@ class ReportBuilder:
         observed_by = [analysis.evidence(end_ns) for analysis, _ in read]
         observed_by += [analysis.evidence(end_ns) for analysis in unread]
         members = dissection.observations.supplied_members
-        if members is not None:
+        if inspections and members is not None:
             directories = [evidence.directory for evidence in observed_by]
-            completed = with_members((*clusters, *estimated), directories, members.members, inspections, end_ns)
+            completed = with_hosts((*clusters, *estimated), directories, members.members, inspections, end_ns)
             clusters, estimated = completed[: len(clusters)], completed[len(clusters) :]
         found = diagnose(
             clusters,

@@ -12,7 +12,7 @@ from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
 from raft_dissect.diagnosis.next_step import capture_at, next_steps, remarks
 from raft_dissect.diagnosis.words import server, servers
-from raft_dissect.results.members import MemberState, member_states
+from raft_dissect.results.members import MemberState, member_states, slow_store_seconds
 from raft_dissect.util.addresses import split
 from raft_dissect.util.units import counted, duration
 
@@ -214,11 +214,14 @@ def _seen_by_follower(facts: ClusterFacts, found: Condition) -> str | None:
     name = facts.hosts[0].server if len(facts.hosts) == 1 else None
     if name is None or found.leader is None or states[name] != "follower" or (found.members and found.members.missing):
         return None
+    following = f"{server(name)} follows the leader, {server(found.leader)}"
+    if (seconds := slow_store_seconds(facts, name)) is not None:
+        return f"{following}, but took {duration(seconds)} to persist its latest entries, so check its disk"
     is_probed = any(row.source == "probe" for row in found.table)
     respond = is_probed and all(state in ("leader", "follower", "running") for state in states.values())
     others = "the other members respond, but only the leader sees whether they keep up"
     return (
-        f"{'' if found.remarks else 'no fault found: '}{server(name)} follows the leader, {server(found.leader)}; "
+        f"{'' if found.remarks else 'no fault found: '}{following}; "
         f"{others if respond else 'only the leader sees the other followers'}"
     )
 

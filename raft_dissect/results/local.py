@@ -8,6 +8,7 @@ from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.words import server
 from raft_dissect.results.condition import Condition
+from raft_dissect.results.members import slow_store_seconds
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -55,7 +56,7 @@ def _judged(facts: ClusterFacts, view: HostView, cluster: Condition) -> Conditio
     if state in ("healthy", "degraded") or steps:
         step = "; ".join(step.text for step in steps) or None
     else:
-        step = cluster.next_step if cluster.state == "no_leader" or state == "unknown" else "run `health --probe`"
+        step = _advice(view, cluster, state)
     is_said = view.is_stopped or view.is_paused  # by the finding
     statement = "" if is_said and steps else f"{server(name)} {what}"
     return cluster._replace(
@@ -66,6 +67,14 @@ def _judged(facts: ClusterFacts, view: HostView, cluster: Condition) -> Conditio
         local=name,
         statement=statement,
     )
+
+
+def _advice(view: HostView, cluster: Condition, state: HealthState) -> str | None:
+    """Return the next step for a member without a known fault of its own."""
+    if state == "unknown":
+        return "capture for longer"
+    is_explained = cluster.state == "no_leader" or view.facts.probes is not None
+    return cluster.next_step if is_explained else "add --probe to check the other members"
 
 
 def _state(facts: ClusterFacts, view: HostView, cluster: Condition) -> tuple[HealthState, str]:
@@ -83,7 +92,7 @@ def _state(facts: ClusterFacts, view: HostView, cluster: Condition) -> tuple[Hea
         following = f"follows {server(cluster.leader)}{term}"
         if own.state == "lagging":
             return "degraded", f"{following}, but is not up to date"
-        if facts.write_doubt is not None:
+        if facts.write_doubt is not None or slow_store_seconds(facts, own.server) is not None:
             return "unknown", f"{following}, but the latest writes are slow or failing"
         return "healthy", f"{following}, and keeps up"
     if view.is_spare and own.state == "running":

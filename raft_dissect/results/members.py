@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.cluster.state.health import follows, is_behind
 from raft_dissect.cluster.state.hosts import is_sending
+from raft_dissect.cluster.thresholds import WRITING_NS
 from raft_dissect.util.addresses import is_place
 from raft_dissect.wire import table
 
@@ -78,10 +79,18 @@ def _state(facts: ClusterFacts, found: Health, name: ServerName) -> tuple[State,
         return "lagging", raft
     if leader is not None and follows(facts, name, leader):
         return "follower", raft
-    is_counted = leader is None and name in found.members.voters and name not in found.members.unseen
-    if runs_here or is_counted or is_sending(facts, name):
-        return "running", "host" if runs_here else raft
+    if any(view.shows_running(name) for view in facts.hosts):
+        return "running", "host" if runs_here else "probe"
+    if is_sending(facts, name) or (
+        leader is None and name in found.members.voters and name not in found.members.unseen
+    ):
+        return "running", raft
     outcomes = {probe.outcome for view in facts.hosts for probed, probe in view.probes if probed == name}
-    if "responded" in outcomes:
-        return "running", "probe"
     return ("unresponsive" if "refused" in outcomes else "unreachable", "probe") if outcomes else ("unknown", None)
+
+
+def slow_store_seconds(facts: ClusterFacts, name: ServerName) -> float | None:
+    """Return how long a follower took to persist its latest entries; None unless that was slow, and recent."""
+    end_ns = 0 if facts.end is None else facts.end.time_ns
+    runs = (run for run in facts.slow_stores if run.follower == name and not run.is_over)
+    return next((run.mean_seconds for run in runs if end_ns - run.last.time_ns <= WRITING_NS), None)

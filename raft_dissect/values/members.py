@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from raft_dissect.util.addresses import split
+
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from raft_dissect.values.messages import Endpoint, Place
 
 MemberRole = Literal["voter", "standby", "spare"]
@@ -33,3 +38,14 @@ class MemberList(NamedTuple):
     """The packet that completed the response; None for a list that the user supplied."""
     responder: Endpoint | None = None
     """The server that sent the response; None for a list that the user supplied."""
+
+
+def member_names(members: Sequence[Member]) -> dict[Member, str]:
+    """Return the name of each member that has one: the product's name, or else a DNS name that was looked up."""
+    hosts = {member: split(member.address)[0] for member in members}
+    members_on = Counter(hosts.values())
+    return {
+        member: member.name or host
+        for member, host in hosts.items()
+        if member.name or (member.resolved is not None and members_on[host] == 1)
+    }

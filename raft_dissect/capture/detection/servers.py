@@ -124,9 +124,10 @@ def _open_raft_directory(root: str, targets: list[str]) -> PurePosixPath | None:
             continue
         # After chroot(), the kernel shows a path with the root directory in front.
         directory = PurePosixPath("/", f"{parent}/".removeprefix(f"{os.readlink(root)}/"))
+        markers: tuple[str, ...] = ("metadata1", "info.yaml")
         if name == LXD_DATABASE:
-            directory /= LXD_RAFT_DIRECTORY
-        if any(os.path.exists(f"{root}{directory}/{marker}") for marker in ("metadata1", "info.yaml")):
+            directory, markers = directory / LXD_RAFT_DIRECTORY, ("",)  # a spare's directory is empty
+        if any(os.path.exists(f"{root}{directory}/{marker}") for marker in markers):
             return directory
     return None
 

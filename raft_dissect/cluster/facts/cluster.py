@@ -107,7 +107,7 @@ class ClusterFacts(NamedTuple):
     write_doubt: WriteDoubt | None = None
     """Why the cluster cannot be called healthy, even if no fault is proven."""
     listed: tuple[ListedServer, ...] = ()
-    """The entries of the user's or the host's member list, if it describes this cluster."""
+    """The entries of the latest usable member list."""
     hosts: tuple[HostView, ...] = ()
     """The members' hosts that were inspected shortly before the end of the capture."""
 

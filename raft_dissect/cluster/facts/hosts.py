@@ -27,8 +27,8 @@ class HostView(NamedTuple):
 
     @property
     def is_stopped(self) -> bool:
-        """Whether the local server is not running."""
-        return self.server is not None and self.facts.process is None
+        """Whether the local server is not running, or hangs in its start."""
+        return self.server is not None and (self.facts.process is None or self.facts.blocking_file is not None)
 
     @property
     def is_paused(self) -> bool:
@@ -40,6 +40,11 @@ class HostView(NamedTuple):
         """Whether the local server is a member that receives no Raft traffic."""
         own = self.facts.own
         return own is not None and own.role == "spare" and own in self.facts.members
+
+    def shows_running(self, name: ServerName) -> bool:
+        """Whether a server runs on this host, or has responded to its probe."""
+        is_local = name == self.server and not self.is_stopped
+        return is_local or any(probed == name and probe.outcome == "responded" for probed, probe in self.probes)
 
     def is_connected_to(self, probe: Probe) -> bool:
         """Whether the local server has a connection to a probed member."""

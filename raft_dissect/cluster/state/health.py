@@ -58,7 +58,9 @@ def health(facts: ClusterFacts, least: int = USUAL_VOTERS) -> Health:
 
 
 def _is_active(facts: ClusterFacts, name: ServerName, since: Place) -> bool:
-    """Whether a server sent a message since `since`, or tried to connect without being cut off itself."""
+    """Whether a server sent a message since `since`, tried to connect without being cut off, or is seen to run."""
+    if any(view.shows_running(name) for view in facts.hosts):
+        return True
     kinds = ("refused", "unanswered") if name == facts.vantage else ("refused",)
     attempts = (failure for failure in facts.unreached if failure.sender == name and failure.kind in kinds)
     return (facts.last_seen(name) or Place(0, 0)) >= since or any(failure.last >= since for failure in attempts)

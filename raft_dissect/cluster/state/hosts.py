@@ -13,6 +13,7 @@ from raft_dissect.cluster.facts import Absence, ClusterFacts, Leaderless, Leader
 from raft_dissect.cluster.facts.hosts import HostView, ListedServer
 from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.state.health import health
+from raft_dissect.cluster.state.rosters import roster_of
 from raft_dissect.util.addresses import is_literal
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import SECOND_NS
@@ -33,14 +34,14 @@ _PROBED: dict[ProbeOutcome, AbsenceKind] = {"refused": "down", "stalled": "hung"
 _FROM_SILENCE: tuple[AbsenceKind, ...] = ("hung", "gone", "cut_off", "unresponsive")
 
 
-def with_members(
+def with_hosts(
     clusters: Sequence[ClusterFacts],
     directories: Sequence[Directory],
     members: Sequence[Member],
     inspections: Collection[Inspection],
     end_ns: int,
 ) -> tuple[ClusterFacts, ...]:
-    """Add a member list and the current inspections to the cluster with the most members of that list.
+    """Add the current inspections to the cluster that has the most of `members`, the best member list.
 
     If the capture has no traffic of an inspected cluster, that cluster is appended.
     """
@@ -51,6 +52,8 @@ def with_members(
         if end_ns - found.place.time_ns <= CURRENT_NS and found.facts != found.facts.lasting()
         if any(member.address in addresses for member in found.facts.members)
     ]
+    if not current:
+        return tuple(clusters)
     lists = [_listed(members, directory) for directory in directories]
     matches = [sum(bool(facts.server(name)) for name, _ in each) for facts, each in zip(clusters, lists, strict=True)]
     if any(matches):
@@ -58,15 +61,13 @@ def with_members(
         ids = [found.facts.own.id for found in current if found.facts.own and found.facts.own.id]
         best = matches.index(max(matches))
         return tuple(
-            _with_hosts(facts._replace(listed=listed), current) if at == best or any(map(facts.server, ids)) else facts
+            _completed(facts._replace(listed=listed), current) if at == best or any(map(facts.server, ids)) else facts
             for at, (facts, listed) in enumerate(zip(clusters, lists, strict=True))
         )
-    if not current:
-        return tuple(clusters)
     end = Place(end_ns, 0)
     unknown = LeaderUnknown(min(found.first for found in current), end, "one_place")
     facts = ClusterFacts((), (), (), leader_unknown=(unknown,), end=end, listed=_listed(members, None))
-    return *clusters, _with_hosts(facts, current)
+    return *clusters, _completed(facts, current)
 
 
 def _listed(members: Sequence[Member], directory: Directory | None) -> tuple[ListedServer, ...]:
@@ -83,9 +84,7 @@ def _listed(members: Sequence[Member], directory: Directory | None) -> tuple[Lis
     return tuple(listed)
 
 
-def _with_hosts(facts: ClusterFacts, inspections: Sequence[Inspection]) -> ClusterFacts:
-    if not inspections:
-        return facts
+def _completed(facts: ClusterFacts, inspections: Sequence[Inspection]) -> ClusterFacts:
     views = tuple(_view(inspection, facts.listed) for inspection in inspections)
     silent = (ServerFact(name, (), (), "unknown", "", None, None) for name, _ in facts.listed if not facts.server(name))
     addresses = {name: (member.address,) for name, member in facts.listed}
@@ -156,10 +155,8 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer]) -> HostView:
 def _rosters(facts: ClusterFacts, place: Place) -> tuple[Roster, ...]:
     if any(member.role is None for _, member in facts.listed):
         return facts.rosters
-    voters = tuple(name for name, member in facts.listed if member.role == "voter")
-    others = tuple(name for name, member in facts.listed if member.role != "voter")
     sent = [roster for roster in facts.rosters if roster.place is not None]
-    return Roster(None, voters, others), *sent, *([Roster(place, voters, others)] if sent else [])
+    return roster_of(facts.listed, None), *sent, *([roster_of(facts.listed, place)] if sent else [])
 
 
 def _without_blame(facts: ClusterFacts, view: HostView) -> ClusterFacts:
@@ -229,9 +226,8 @@ def _sole_voter(facts: ClusterFacts, view: HostView, missing: Collection[ServerN
     replicas = [name for name, member in facts.listed if member.role != "spare" and name not in missing]
     if len(voters) != 1 or replicas != voters:
         return None
-    is_local = view.server == voters[0] and view.facts.process is not None
-    responds = view.is_spare and any(name == voters[0] and probe.outcome == "responded" for name, probe in view.probes)
-    return voters[0] if is_local or (responds and not view.is_stopped) else None
+    is_informed = view.server == voters[0] or (view.is_spare and not view.is_stopped)
+    return voters[0] if is_informed and view.shows_running(voters[0]) else None
 
 
 def _has_no_quorum(facts: ClusterFacts, view: HostView) -> bool:

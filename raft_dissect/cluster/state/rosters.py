@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import ListMismatch, Roster
+from raft_dissect.cluster.facts.hosts import ListedServer
 from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.state.moves import old_names
 from raft_dissect.util.addresses import is_literal, split
@@ -26,20 +27,39 @@ def with_rosters(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
     """Return the facts with each usable member list that differs from the previous one, the user's list first."""
     found: list[Roster] = []
     previous = mismatch = None
+    entries: Sequence[ListedServer] = ()
     for listed in evidence.member_lists:
         if listed.members == previous:
             continue
-        roster, unmatched = _matched(listed, facts, evidence)
-        if roster is not None:
-            found.append(roster)
+        matched, unmatched = _matched(listed, facts, evidence)
+        if matched:
+            found.append(roster_of(matched, listed.place))
+            entries = _with_names(matched, entries)
             previous = listed.members
         # A server's list that cannot be used is normally that of another cluster in the capture.
-        if roster is not None or listed.place is None:
+        if matched or listed.place is None:
             mismatch = unmatched
-    return facts._replace(rosters=tuple(found), list_mismatch=mismatch) if evidence.member_lists else facts
+    if not evidence.member_lists:
+        return facts
+    return facts._replace(rosters=tuple(found), listed=tuple(entries), list_mismatch=mismatch)
 
 
-def _matched(listed: MemberList, facts: ClusterFacts, evidence: Evidence) -> tuple[Roster | None, ListMismatch | None]:
+def roster_of(listed: Sequence[ListedServer], place: Place | None) -> Roster:
+    """Return the roles of the listed servers, as of `place`."""
+    voters = tuple(name for name, member in listed if member.role == "voter")
+    return Roster(place, voters, tuple(name for name, member in listed if member.role != "voter"))
+
+
+def _with_names(listed: Sequence[ListedServer], earlier: Sequence[ListedServer]) -> list[ListedServer]:
+    """Keep the names from an earlier list, because a `Cluster` response has none."""
+    names = {name: member.name for name, member in earlier}
+    return [ListedServer(name, member._replace(name=member.name or names.get(name))) for name, member in listed]
+
+
+def _matched(
+    listed: MemberList, facts: ClusterFacts, evidence: Evidence
+) -> tuple[list[ListedServer], ListMismatch | None]:
+    """Return the server for each member, or none if the list cannot be used."""
     names = {member: name for member in listed.members if (name := _name(member, evidence)) is not None}
     unresolved = [member for member in listed.members if member not in names]
     unlisted = [name for name in _present(listed, facts) if name not in names.values()]
@@ -53,11 +73,7 @@ def _matched(listed: MemberList, facts: ClusterFacts, evidence: Evidence) -> tup
     mismatch = (
         ListMismatch(listed.place, problem, doubtful, tuple(unlisted)) if problem or doubtful or unlisted else None
     )
-    if problem is not None:
-        return None, mismatch
-    voters = tuple(names[member] for member in listed.members if member.role == "voter")
-    others = tuple(names[member] for member in listed.members if member.role != "voter")
-    return Roster(listed.place, voters, others), mismatch
+    return [] if problem else [ListedServer(names[member], member) for member in listed.members], mismatch
 
 
 def _name(member: Member, evidence: Evidence) -> ServerName | None:

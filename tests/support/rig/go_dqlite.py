@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
     from typing_extensions import Self
 
+    from tests.support.rig.network import Addressing
+
 _VOTER = 0
 _ELECTED = re.compile(r"^LIBRAFT +(\d+) .* new_state:3$", re.MULTILINE)
 """Matches libraft's log line for becoming leader, and its time in nanoseconds since the epoch."""
@@ -26,9 +28,9 @@ _ELECTED = re.compile(r"^LIBRAFT +(\d+) .* new_state:3$", re.MULTILINE)
 class GoCluster(Rig[Server]):
     """Nodes of go_node.go. The first bootstraps the cluster, and the clients run inside the nodes."""
 
-    def __init__(self, *, traced: bool = True) -> None:
+    def __init__(self, *, traced: bool = True, addressing: Addressing = "ipv4") -> None:
         """`traced`: let libraft log what it does, which `elected` reads."""
-        super().__init__()
+        super().__init__(addressing=addressing)
         self._environment = ["env", "LIBRAFT_TRACE=1"] if traced else []
 
     def __enter__(self) -> Self:

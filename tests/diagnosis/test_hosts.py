@@ -1,0 +1,246 @@
+"""What `health` and `report` conclude from the inspections and probes in a capture. Server 1 leads, where any does."""
+
+import json
+
+import pytest
+
+from raft_dissect.capture.encoding import pcapng_file
+from raft_dissect.capture.process_records import decode_record, encode_record
+from raft_dissect.values import Member, Place, ProcessEvent, TimePassed
+from raft_dissect.values.host import HostFacts, Probe, ServerProcess
+from tests.support.build.heartbeats import beat, heartbeats
+from tests.support.build.packets import START
+from tests.support.build.scripts import Script, address
+from tests.support.drive.command import run, run_on_terminal
+
+SECOND = 1_000_000_000
+RUNNING = ServerProcess(START - 3600 * SECOND)
+THREE = ("voter",) * 3
+LEADING, FOLLOWING = beat(Script(), 0, 10_000, 2, 3).packets(), heartbeats(10).packets()
+"""The traffic at server 1 and at server 2."""
+
+
+def host(at, roles=THREE, probes=None, **fields):
+    """The facts at a member. `probes` has the outcomes other than `responded`."""
+    members = tuple(Member(address(n), role, n, f"node{n}") for n, role in enumerate(roles, 1))
+    if probes is not None:
+        probes = tuple(Probe(member.address, probes.get(member.id, "responded")) for member in members)
+    facts = HostFacts(members, 7, members[at - 1], RUNNING, term=2, has_address=True, probes=probes)
+    return facts._replace(**fields)
+
+
+def inspected(facts, seconds=0):
+    return ProcessEvent("inspected", Place(START + int(seconds * SECOND), 0), (), facts=facts)
+
+
+@pytest.fixture
+def capture(tmp_path):
+    def write(facts, packets=(), seconds=10):
+        path = tmp_path / f"{len([*tmp_path.iterdir()])}.pcapng"
+        path.write_bytes(b"".join(pcapng_file([inspected(facts), *packets, inspected(facts, seconds)], 1)))
+        return str(path)
+
+    return write
+
+
+def health(file, *options):
+    (record,) = run("health", "--json", *options, file).records
+    return record
+
+
+def states(record):
+    return [member["state"] for member in record["members"]]
+
+
+@pytest.mark.parametrize(
+    ("facts", "packets", "code"),
+    [
+        pytest.param(host(1), LEADING, 0, id="leader"),
+        pytest.param(host(2), FOLLOWING, 0, id="follower"),
+        pytest.param(host(2, probes={3: "refused"}), FOLLOWING, 0, id="follower while another voter is down"),
+        pytest.param(host(2, ("voter", "standby")), FOLLOWING, 0, id="stand-by"),
+        pytest.param(host(4, (*THREE, "spare")), (), 0, id="spare"),
+        pytest.param(host(1, ("voter",)), (), 0, id="single member"),
+        pytest.param(host(2, free_bytes=0), FOLLOWING, 10, id="follower with a full disk"),
+        pytest.param(host(2), (), 11, id="voter without heartbeats"),
+        pytest.param(host(2, process=None), (), 11, id="stopped"),
+        pytest.param(host(4, (*THREE, "spare"), process=None), (), 11, id="stopped spare"),
+        pytest.param(host(1, ("voter",), process=RUNNING._replace(is_paused=True)), (), 11, id="paused single member"),
+        pytest.param(host(1, own=Member(address(4), "spare", 4)), (), 11, id="removed"),
+    ],
+)
+def test_local_judges_only_the_inspected_member(capture, facts, packets, code):
+    assert run("health", "--local", capture(facts, packets)).code == code
+
+
+def test_local_is_unknown_after_a_short_look_or_without_an_inspection(capture):
+    assert run("health", "--local", capture(host(2), seconds=1)).code == 12
+    assert run("health", "--local", capture(HostFacts(), LEADING)).code == 12
+
+
+@pytest.mark.parametrize("probes", [None, {}])
+def test_a_follower_that_sees_no_fault_says_so_and_stays_unknown(capture, probes):
+    done = run("health", capture(host(2, probes=probes), FOLLOWING))
+    assert done.code == 12
+    assert done.out.startswith("unknown: no fault found: server node2 follows the leader, server node1;")
+
+
+@pytest.mark.parametrize(
+    ("outcome", "state", "missing"),
+    [("refused", "down", 1), ("stalled", "hung", 1), ("timeout", "unreachable", 0), ("rejected", "unreachable", 0)],
+)
+def test_a_follower_names_the_voter_that_fails_its_probe(capture, outcome, state, missing):
+    record = health(capture(host(2, probes={3: outcome}), FOLLOWING))
+    assert (record["state"], states(record)) == ("degraded", ["leader", "follower", state])
+    assert len(record["missing"]) == missing
+    assert record["next_step"].startswith("server 10.0.0.3 ")
+
+
+def test_a_voter_that_refuses_probes_but_responds_to_its_leader_is_not_down(capture):
+    record = health(capture(host(1, probes={3: "refused"}), LEADING))
+    assert (record["state"], record["missing"]) == ("degraded", [])
+    assert "is running, but refuses new connections" in record["next_step"]
+
+
+def test_a_stopped_spare_is_named_but_leaves_the_cluster_healthy(capture):
+    done = run("health", capture(host(1, (*THREE, "spare"), {4: "refused"}), LEADING))
+    assert (done.code, done.out.endswith("; server node4 refuses connections\n")) == (0, True)
+
+
+@pytest.mark.parametrize(
+    ("facts", "state", "may_fail"),
+    [
+        (host(1, ("voter",)), "healthy", 0),
+        (host(1, ("voter", "spare")), "healthy", 0),
+        (host(2, ("voter", "spare"), {}), "healthy", 0),
+        (host(1, ("voter",), is_read_only=True), "degraded", 0),
+        (host(2, ("voter", "spare")), "unknown", None),
+        (host(2, ("voter", "standby"), {}), "unknown", None),  # it would get heartbeats
+        (host(2, ("voter", "spare"), {1: "refused"}), "no_leader", 0),
+        (host(1, ("voter",), process=None), "no_leader", 0),
+        (host(1, ("voter", "spare"), {2: "timeout"}), "healthy", 0),
+        (host(1, ("voter",), blocking_file="snapshot-1-1024-7"), "no_leader", 0),
+        (host(1, ("voter",), {1: "stalled"}), "unknown", 0),
+    ],
+)
+def test_a_cluster_with_one_voter_is_healthy_while_that_voter_serves(capture, facts, state, may_fail):
+    record = health(capture(facts))
+    assert record["state"] == state
+    assert state == "unknown" or record["may_fail"] == may_fail
+
+
+@pytest.mark.parametrize(
+    ("facts", "state"),
+    [
+        (host(4, (*THREE, "standby"), {1: "refused", 2: "refused"}), "no_leader"),
+        (host(4, (*THREE, "standby"), {1: "refused", 2: "timeout"}), "unknown"),
+        (host(3, probes={1: "timeout", 2: "timeout"}), "unknown"),
+        (host(3, probes={1: "rejected", 2: "rejected"}), "unknown"),
+        # The roles may have changed since it stopped.
+        (host(1, (*THREE, "standby", "standby"), {1: "refused", 2: "refused"}, process=None), "unknown"),
+        (host(1, ("standby",) * 3), "no_leader"),
+    ],
+)
+def test_no_leader_needs_refusals_by_a_majority_or_a_configuration_without_voters(capture, facts, state):
+    assert health(capture(facts))["state"] == state
+
+
+def test_a_host_that_reaches_nobody_blames_no_peer(capture):
+    report = json.loads(run("report", "--json", capture(host(3, probes={1: "timeout", 2: "unreachable"}))).out)
+    assert [(finding["kind"], finding["servers"]) for finding in report["findings"]] == [("probe_failed", ["10.0.0.3"])]
+
+
+def _named(facts, resolved):
+    third = facts.members[2]._replace(address="db3.invalid:9001", resolved=resolved)
+    return facts._replace(members=(*facts.members[:2], third))
+
+
+def _certified(**validity):
+    return host(2, probes=None)._replace(probes=(Probe(address(1), "responded", **validity),))
+
+
+@pytest.mark.parametrize(
+    ("facts", "packets", "kinds"),
+    [
+        (host(2, process=None), (), ["not_running"]),
+        (host(2, process=RUNNING._replace(is_listening=False)), FOLLOWING, ["no_listener"]),
+        (host(2, process=RUNNING._replace(stalled_on=("I/O",))), FOLLOWING, ["process_stalled"]),
+        (host(2, process=RUNNING._replace(open_files=1024, max_open_files=1024)), FOLLOWING, ["out_of_files"]),
+        (host(2, process=RUNNING._replace(open_files=900, max_open_files=1024)), FOLLOWING, []),
+        (host(2, has_address=False, is_bound_to_address=True), (), ["address_missing"]),
+        (host(2, has_address=False), FOLLOWING, []),  # behind NAT
+        (_named(host(2), ()), FOLLOWING, ["name_unresolved"]),
+        (_named(host(2), None), FOLLOWING, []),
+        (host(2, probes={}, process=RUNNING._replace(is_contacted=False)), (), ["not_contacted"]),
+        (host(2, probes={}, process=ServerProcess(START + 9 * SECOND, is_contacted=False)), (), []),  # just started
+        (host(1, own=Member(address(4), "voter", 4)), (), ["not_a_member"]),
+        (_certified(not_before=0, not_after=START // SECOND - 1), FOLLOWING, ["certificate_invalid"]),
+        (_certified(not_before=0, not_after=START // SECOND + 99), FOLLOWING, []),
+    ],
+)
+def test_each_fault_of_a_host_is_one_finding(capture, facts, packets, kinds):
+    assert health(capture(facts, packets))["findings"] == kinds
+
+
+@pytest.mark.parametrize("process", [None, RUNNING._replace(is_listening=False)], ids=["exited", "busy loop"])
+def test_a_damaged_file_comes_before_the_advice_to_start(capture, process):
+    done = run("health", capture(host(2, process=process, is_damaged=True, blocking_file="snapshot-1-1024-7")))
+    assert "server node2 cannot start because of the file snapshot-1-1024-7; run `sudo raft-dissect disk`" in done.out
+
+
+def test_an_old_inspection_supplies_only_the_members(tmp_path):
+    path = tmp_path / "long.pcapng"
+    packets = beat(Script(), 40_000, 45_000, 2, 3).packets()
+    path.write_bytes(b"".join(pcapng_file([inspected(host(1, free_bytes=0)), *packets], 1)))
+    done = run("health", str(path))
+    assert done.out.startswith("healthy: server node1 is leader (term 2); 3/3 voters up")
+
+
+def test_the_table_appears_only_on_a_terminal_and_fits_it(capture):
+    file = capture(host(2, probes={3: "refused"}), FOLLOWING)
+    assert len(run("health", file).lines) == 1
+    assert [line.split() for line in run_on_terminal("health", file, env={"NO_COLOR": "1"}).lines[1:]] == [
+        ["member", "address", "id", "role", "state", "source"],
+        ["node1", "10.0.0.1:9001", "1", "voter", "leader", "traffic"],
+        ["node2", "10.0.0.2:9001", "2", "voter", "follower", "traffic"],
+        ["node3", "10.0.0.3:9001", "3", "voter", "down", "probe"],
+    ]
+    narrow = run_on_terminal("health", file, columns=48, env={"NO_COLOR": "1"}).lines[1:]
+    assert max(map(len, narrow)) <= 48
+
+
+def test_the_files_of_several_members_merge(capture):
+    stopped = capture(host(3, process=None, is_damaged=True))
+    (record,) = run("health", "--json", capture(host(2, probes={3: "refused"}), FOLLOWING), stopped).records
+    assert (record["findings"], states(record)) == (["not_running"], ["leader", "follower", "down"])
+
+
+def test_anonymize_keeps_the_verdict_and_drops_names_and_addresses(capture, tmp_path):
+    facts = _named(host(2), ("10.0.0.3",))._replace(probes=(Probe("db3.invalid:9001", "refused"),))
+    file, out = capture(facts, FOLLOWING), tmp_path / "anonymous.pcapng"
+    assert run("anonymize", file, str(out)).code == 0
+    assert states(health(str(out))) == states(health(file)) == ["leader", "follower", "down"]
+    assert not [secret for secret in (b"node", b"db3", b"invalid", b"10.0.0.") if secret in out.read_bytes()]
+
+
+@pytest.mark.parametrize(
+    "record",
+    [
+        "",
+        "[]",
+        '{"members":[{}]}',
+        '{"term":"1"}',
+        '{"term":true}',
+        '{"probes":[{"address":"a","outcome":"new"}]}',
+        '{"blocking_file":"\\u001b[2J"}',
+        "[" * 60_000,
+    ],
+    ids=range(8),
+)
+def test_a_damaged_record_is_skipped(record):
+    assert decode_record(b"inspected " + record.encode(), Place(5, 0)) == TimePassed(5)
+
+
+def test_a_record_of_a_later_release_keeps_its_known_facts():
+    event = inspected(host(2, probes={}))
+    assert decode_record(encode_record(event).replace(b"{", b'{"later":1,'), event.place) == event

@@ -1,0 +1,46 @@
+"""Which stored member list an inspection believes. The log is a stand-in; tests/system has the real one."""
+
+import os
+
+import pytest
+
+from raft_dissect.disk.directory import Configuration
+from raft_dissect.host import inspection
+from raft_dissect.host.inspection import Target, inspections
+from raft_dissect.values import Member
+
+_ROLES = {"voter": 0, "standby": 1, "spare": 2}
+
+
+def members(*roles):
+    return tuple(Member(f"10.0.0.{id_}:9000", role, id_) for id_, role in enumerate(roles, 1))
+
+
+def as_yaml(member):
+    return f"Address: {member.address}\n  ID: {member.id}\n  Role: {_ROLES[member.role]}\n"
+
+
+VOTING, DEMOTED = members("voter", "voter", "voter"), members("voter", "voter", "spare")
+
+
+@pytest.mark.parametrize(
+    ("logged", "listed", "is_list_newer", "believed"),
+    [
+        pytest.param(VOTING, DEMOTED, False, VOTING, id="just promoted"),
+        pytest.param(VOTING, DEMOTED, True, DEMOTED, id="demoted without an entry"),
+        pytest.param(VOTING, VOTING[:2], False, VOTING, id="just joined"),
+        pytest.param(VOTING, VOTING[:2], True, VOTING[:2], id="removed"),
+        pytest.param(VOTING, members("spare", "voter", "voter"), True, VOTING, id="a voter trusts its log"),
+        pytest.param(None, DEMOTED, False, DEMOTED, id="a spare without a log"),
+        pytest.param(members(*["spare"] * 3), DEMOTED, True, members(*["spare"] * 3), id="no voters"),
+    ],
+)
+def test_the_roles_at_member_3(tmp_path, monkeypatch, logged, listed, is_list_newer, believed):
+    monkeypatch.setattr(inspection, "stored_configuration", lambda _: logged and Configuration(9, logged))
+    monkeypatch.setattr(inspection, "_with_damage", lambda facts, _: facts)
+    (tmp_path / "info.yaml").write_text(as_yaml(VOTING[2]).replace("\n  ", "\n"))
+    (tmp_path / "cluster.yaml").write_text("".join(f"- {as_yaml(member)}" for member in listed))
+    (tmp_path / "open-1").touch()
+    os.utime(tmp_path / ("open-1" if is_list_newer else "cluster.yaml"), (1, 1))
+    ((facts, _),) = inspections(Target(folder=str(tmp_path)))
+    assert (facts.members, facts.own.id) == (believed, 3)
