@@ -64,7 +64,7 @@ def _former_leaders(scene: Scene) -> set[int]:
 
 def _was_leaderless(scene: Scene, begin: float) -> bool:
     """Without a leader every write fails, including the product's own, which the truth does not list."""
-    return any(scene.timeline.leader(moment) is None for moment in moments(begin, scene.now))
+    return scene.timeline.was_leaderless(begin, scene.now)
 
 
 def _suffered(scene: Scene, members: Iterable[int], begin: float, end: float) -> bool:

@@ -429,3 +429,10 @@ def test_a_lost_quorum_and_a_silent_leader_need_a_fault_that_explains_them() -> 
     assert verdict(failover("kill"), finding("no_quorum", 1), at=2).false
     assert not verdict(drill(fault("hang", 2)), finding("leader_silent", 1), at=2).false
     assert verdict(drill(fault("hang", 2)), finding("leader_silent", 1), at=3).blames_healthy
+
+
+def test_writes_fail_during_an_election_that_is_shorter_than_the_slack() -> None:
+    electing = Claim(member=2, first=END - 5, last=END - 4, leader=None, voters=[1, 2, 3], standbys=[])
+    claims = [leads(1, BEGIN - 10, END - 6), leads(2, END - 3, END + 3)]
+    assert verdict(drill(fault("crashloop", 1), claims=claims), writes_succeed=False).false
+    assert not verdict(drill(fault("crashloop", 1), claims=[*claims, electing]), writes_succeed=False).false

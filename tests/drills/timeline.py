@@ -85,6 +85,12 @@ class Timeline:
         is_able = roles.member not in self.victims(moment, INTERMITTENT) and self.tolerance(moment, INTERMITTENT) >= 0
         return roles.member if is_current and is_able else None
 
+    def was_leaderless(self, begin: float, end: float) -> bool:
+        """Whether there was a moment without a leader. A short election shows only in the answers of its winner."""
+        leaders = {self.leader(moment) for moment in moments(begin, end)}
+        is_electing = any(claim.leader is None and claim.member in leaders for claim in self._claims(begin, end))
+        return None in leaders or is_electing
+
     def named_leaders(self, begin: float, end: float) -> set[int]:
         """Every member that was named as leader during an interval, or could have been while no member answered."""
         named = {claim.leader for claim in self._claims(begin, end) if claim.leader is not None}
