@@ -146,7 +146,10 @@ def _down(_: ClusterFacts, absence: Absence) -> tuple[str, str]:
     }.get(absence.evidence, "it closed all its connections")
     if absence.ended is not None:
         return evidence, f"Check the log of {name} from just before it stopped."
-    return evidence, f"Check the log of {name}, and run `ss -tlnp` on its host to see whether it is listening."
+    return evidence, (
+        f"Check the log of {name}, and run `ss -tlnp` on its host to see whether it is listening. If it does not "
+        "start, run `sudo raft-dissect disk` there."
+    )
 
 
 def _gone(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:

@@ -89,12 +89,13 @@ def _unanswered(facts: ClusterFacts, missing: Sequence[Absence]) -> Finding:
     """Describe a loss of contact that did not hide the leader. The absences are all ongoing, or have all ended."""
     names, ended = tuple(dict.fromkeys(absence.server for absence in missing)), missing[-1].ended
     observers = _observers(facts, names)
+    latest = list({absence.server: absence for absence in missing}.values())
     longest = max(seconds_of(facts, absence) for absence in missing)
     return Finding(
         severity="warning",
         kind="peers_down",
-        text=f"No response {'arrived' if ended else 'has arrived'} from {servers(names)} for {duration(longest)}: no "
-        "other host responded either, so the fault may be on either side.",
+        text=f"Contact with {servers(names)} {'was' if ended else 'has been'} lost for {duration(longest)}: "
+        f"{describe(latest, is_ongoing=not ended)}. No other host responded, so the fault may be on either side.",
         advice=f"Check {_own_side(observers)} first, then {servers(names)}.",
         servers=(*observers, *names),
         evidence=tuple(sorted(absence.place for absence in missing))[:10],
@@ -148,11 +149,16 @@ def describe(missing: Sequence[Absence], *, is_ongoing: bool = True) -> str:
     """Describe missing servers, such as "servers 1 and 2 are down, and server 3 is hung"."""
     by_state: dict[str, list[ServerName]] = {}
     for absence in sorted(missing, key=lambda absence: str(absence.server)):
-        by_state.setdefault("" if absence.evidence == "isolated" else STATES[absence.kind], []).append(absence.server)
-    verbs = ("is", "are") if is_ongoing else ("was", "were")
-    # The silence of a peer is no statement about that peer while the observer may be at fault.
-    silence = f"no response {'arrives' if is_ongoing else 'arrived'} from"
-    return ", and ".join(
-        f"{servers(names)} {verbs[len(names) > 1]} {state}" if state else f"{silence} {servers(names)}"
-        for state, names in by_state.items()
-    )
+        # While the observer may be at fault, state only what it saw.
+        seen = "response" if "process_hung" in absence.causes else "acknowledgement"
+        by_state.setdefault(seen if absence.evidence == "isolated" else STATES[absence.kind], []).append(absence.server)
+    return ", and ".join(_clause(names, state, is_ongoing=is_ongoing) for state, names in by_state.items())
+
+
+def _clause(names: Sequence[ServerName], state: str, *, is_ongoing: bool) -> str:
+    is_plural = len(names) > 1
+    if state == "acknowledgement":
+        return f"packets to {servers(names)} {'are' if is_ongoing else 'were'} not acknowledged"
+    if state == "response":
+        return f"{servers(names)} {('does', 'do')[is_plural] if is_ongoing else 'did'} not respond"
+    return f"{servers(names)} {(('is', 'are') if is_ongoing else ('was', 'were'))[is_plural]} {state}"

@@ -43,12 +43,8 @@ class Timeline:
             self.add(edges[number], edges[number + 1], join_ns)
 
     def joined(self, pause_ns: int) -> Timeline:
-        """Return the timeline without the pauses of at most `pause_ns`."""
-        if pause_ns <= PAUSE_NS:
-            return self
-        joined = Timeline()
-        joined.update(self, pause_ns)
-        return joined
+        """Return a read-only view of the timeline without the pauses of at most `pause_ns`."""
+        return self if pause_ns <= PAUSE_NS else _Joined(self, pause_ns)
 
     def intervals(self, since_ns: int = 0) -> list[tuple[Place, Place]]:
         """Return the intervals that end at or after `since_ns`."""
@@ -83,6 +79,37 @@ class Timeline:
     def forget(self, before_ns: int) -> None:
         """Drop the intervals that ended before `before_ns`, except the last one, which marks the start of a pause."""
         del self.edges[: max(bisect_left(self.edges, (before_ns,)) // 2 * 2 - 2, 0)]
+
+
+class _Joined(Timeline):
+    """A view in which short pauses count as activity. It copies nothing, because every poll creates new views."""
+
+    __slots__ = ("_pause_ns",)
+
+    def __init__(self, timeline: Timeline, pause_ns: int) -> None:
+        self.edges, self._pause_ns = timeline.edges, pause_ns
+
+    def _is_in_pause(self, time_ns: int) -> bool:
+        edges, number = self.edges, bisect_left(self.edges, (time_ns,))
+        return 0 < number < len(edges) and time_ns < edges[number][0] <= edges[number - 1][0] + self._pause_ns
+
+    def intervals(self, since_ns: int = 0) -> list[tuple[Place, Place]]:
+        joined = Timeline()
+        for first, last in Timeline.intervals(self, since_ns - self._pause_ns):
+            joined.add(first, last, self._pause_ns)
+        return joined.intervals(since_ns)
+
+    def last_until(self, time_ns: int) -> Place | None:
+        return Place(time_ns, 0) if self._is_in_pause(time_ns) else Timeline.last_until(self, time_ns)
+
+    def first_from(self, time_ns: int) -> Place | None:
+        return Place(time_ns, 0) if self._is_in_pause(time_ns) else Timeline.first_from(self, time_ns)
+
+    def end_of(self, time_ns: int) -> int:
+        edges, number = self.edges, bisect_left(self.edges, (time_ns + 1,))
+        while 0 < number < len(edges) and (number % 2 or edges[number][0] - edges[number - 1][0] <= self._pause_ns):
+            time_ns, number = edges[number][0], number + 1
+        return time_ns
 
 
 class Activity:

@@ -390,6 +390,8 @@ class Observations:
         """The time of the first TCP packet."""
         self.since_ns = 0
         """The start of the time range that the user selected. No conclusions are drawn from earlier observations."""
+        self.forgotten_ns = 0
+        """The time before which observations have been dropped."""
         self.changes = 0
         """Number of observations that may indicate a fault.
 
@@ -453,6 +455,7 @@ class Observations:
 
     def forget(self, before_ns: int) -> None:
         """Drop everything that ended before `before_ns` (nanoseconds since the epoch)."""
+        self.forgotten_ns = before_ns
         self.clients.forget(before_ns)
         self.drops.forget(before_ns)
         for activity in self.hosts.values():

@@ -424,3 +424,8 @@ def test_a_connection_opened_after_a_firewall_rule_was_removed_proves_no_mtu_fau
     """10.77.0.4 drops all packets for 19 s. It accepts a connection before the next retransmission of a large write."""
     (cluster,) = analyze(TEST_DATA / "reported" / "firewall-ends.wire.pcap.xz").all_clusters
     assert [fault.kind for fault in cluster.link_faults] == ["blocked"]
+
+
+def test_an_outage_that_began_before_the_capture_is_reported_after_it_ends() -> None:
+    script = beat(beat(Script(handshakes=False), 0, 9000, 3), 9000, 12_000, 2, 3)
+    assert missing(facts(script)) == [("10.0.0.2", "unresponsive", 0, pytest.approx(9000, abs=5))]

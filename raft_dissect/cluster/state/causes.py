@@ -88,7 +88,7 @@ _CAUSES: dict[Cause, _Row] = {
         attempts("host unanswered", "process exited"), (attempts("port refused", "process answered"),)
     ),
     "process_hung": _Row(
-        _STOPPED | {"host unanswered", "raft answered"},
+        _STOPPED | {"host unanswered", "link unanswered", "raft answered"},
         (attempts("process unanswered"), attempts("raft unanswered", "link answered", "observer answered")),
     ),
     "host_gone": _Row(

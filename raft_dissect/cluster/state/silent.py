@@ -23,7 +23,8 @@ _ASKS_FOR_VOTES = attempts("raft answered", "link unanswered", "observer answere
 def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> list[Episode]:
     """Return the periods in which a server left requests unanswered; they may overlap."""
     server = _Server(facts, name, evidence)
-    unanswered = (found for found in (*server.as_follower(), *server.at_the_end()) if not server.may_respond(found))
+    found = (*server.at_the_start(), *server.as_follower(), *server.at_the_end())
+    unanswered = (episode for episode in found if not server.may_respond(episode))
     return [*unanswered, *server.as_former_leader(), *campaigning(facts, name, evidence)]
 
 
@@ -195,6 +196,17 @@ class _Server:
         since_ns = self._evidence.since_ns if gap.since is None else gap.since.time_ns + self._timing.new_request_ns
         wait_ns = self._timing.following_ns if gap.until is None else self._timing.following_ns // 2
         return requests.within(since_ns, (gap.until or self._end).time_ns - wait_ns)
+
+    def at_the_start(self) -> Iterator[Episode]:
+        """Yield an episode if the server ignored its leader from the start of the capture, and then returned."""
+        first = self._raft.first_from(0) if self._evidence.has_start and not self._facts.estimated else None
+        if first is None:
+            return
+        for leader in self._facts.leaders[:1]:
+            asked = self._evidence.raft_from(leader.leader, self._name).first_from(self._evidence.since_ns)
+            is_led = leader.last >= first and self._response_would_show(leader.leader)
+            if asked is not None and is_led and first.time_ns - asked.time_ns >= self._timing.campaign_ns:
+                yield self._episode(asked, asked, first)
 
     def at_the_end(self) -> Iterator[Episode]:
         """Yield an episode if the server is silent at the end of the capture, possibly since before its start."""
