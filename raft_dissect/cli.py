@@ -109,6 +109,10 @@ def _dispatch(arguments: Sequence[str]) -> int:
     except SystemExit:
         sys.stdout.flush()  # the help may not have been written yet
         raise
+    if hasattr(options, "layout") and any(map(os.path.isdir, getattr(options, "files", ()))):
+        from raft_dissect.commands.bundle_input import open_bundles  # imported lazily: start-up time
+
+        open_bundles(options)
     code: int = options.run(options)
     return code
 

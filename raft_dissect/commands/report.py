@@ -72,7 +72,8 @@ def run(options: argparse.Namespace) -> int:
     prepare_parquet(options, TABLES)
     at = moment_of(options.at, options) if options.at else None
     period = Period(*period_of(options))
-    run = Run(options, watch_sealed=True, analyzes=True, period=period, samples=SAMPLES, waits=True, members=members)
+    samples = 0 if getattr(options, "is_redacted", False) else SAMPLES  # the recorder has zeroed the pages
+    run = Run(options, watch_sealed=True, analyzes=True, period=period, samples=samples, waits=True, members=members)
     report = _report(run, watcher, with_rows=options.values)
     if outputs or options.json:
         gc.collect()  # free the analysis state before the output allocates memory

@@ -6,12 +6,14 @@ from itertools import chain
 from typing import TYPE_CHECKING
 
 from raft_dissect.capture import Capture
+from raft_dissect.capture.process_records import is_loopback
 from raft_dissect.capture.running_time import Ticks
 from raft_dissect.dissection.client_waits import LongWaits, Waited
 from raft_dissect.dissection.plaintext import Plaintext
 from raft_dissect.dissection.sources import PacketSource, Path, Source, open_source
 from raft_dissect.streams import Engine
 from raft_dissect.streams.wrappers import wrappers
+from raft_dissect.util.addresses import split
 from raft_dissect.util.bounded import put
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import (
@@ -203,8 +205,15 @@ class Dissection:
         return [port for port, _ in self._engine.tls_ports().most_common()]
 
     def unread_beside_raft(self) -> int:
-        """Return the number of TLS connections that were not decrypted, although others to the same ports were."""
-        return self._engine.unread_beside_raft()
+        """Return the number of TLS connections that were not decrypted, although others to the same ports were.
+
+        It is 0 if every connection has a traced process at one end, because all its Raft traffic was read there. The
+        rest is other traffic on the same port, such as LXD's API.
+        """
+        traced = {host for event in self.observations.lifecycle for host in event.hosts if not is_loopback(host)}
+        routes = ((split(address)[0], clients) for address, clients in self.observations.routes.items())
+        is_traced = bool(traced) and all(host in traced or clients.keys() <= traced for host, clients in routes)
+        return 0 if is_traced else self._engine.unread_beside_raft()
 
     def _ticks(self, every_ns: int, *, together: bool) -> Iterator[tuple[MessageBatch, int | None]]:
         engine, source = self._engine, self._items

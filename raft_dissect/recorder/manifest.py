@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypedDict, Union, get_args, get_origin, g
 from raft_dissect import __version__
 from raft_dissect.recorder.directory import FORMAT, read_json, replace_file
 from raft_dissect.util.units import SECOND_NS
+from raft_dissect.wire import LAYOUTS
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -60,6 +61,12 @@ class Manifest:
     names: dict[str, str] = field(default_factory=dict)
     files: dict[str, int] = field(default_factory=dict)
     """The size in bytes of each file other than the manifest."""
+
+    @property
+    def has_valid_options(self) -> bool:
+        """Whether this release can read a capture with the stored `ports` and `layout`."""
+        is_layout = self.layout is None or any(layout.label == self.layout for layout in LAYOUTS)
+        return is_layout and all(0 < port < 1 << 16 for port in self.ports or ())
 
     def write(self, bundle: Path, scratch: Path | None = None) -> None:
         """Replace the bundle's manifest atomically. Raises OSError."""

@@ -34,7 +34,6 @@ from raft_dissect.report.text.as_text import report_text
 from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
 from raft_dissect.results.builder import ReportBuilder
-from raft_dissect.wire import LAYOUTS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -58,7 +57,7 @@ def finish_bundle(bundle: Path, room: int, zone: tzinfo) -> bool:
     if not extent.size:
         return False
     manifest = read_manifest(bundle)
-    if manifest is None or not _has_valid_options(manifest):
+    if manifest is None or not manifest.has_valid_options:
         manifest = salvaged_manifest(bundle)
     try:
         read_members(MEMBERS)
@@ -74,11 +73,6 @@ def finish_bundle(bundle: Path, room: int, zone: tzinfo) -> bool:
     os.fsync(folder)  # the rename that publishes the bundle must not reach the disk first
     os.close(folder)
     return True
-
-
-def _has_valid_options(manifest: Manifest) -> bool:
-    is_layout = manifest.layout is None or any(layout.label == manifest.layout for layout in LAYOUTS)
-    return is_layout and all(0 < port < 1 << 16 for port in manifest.ports or ())
 
 
 def _finish_capture() -> Extent:

@@ -9,6 +9,9 @@ from raft_dissect.values import STREAM_KINDS
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from raft_dissect.results.model import CaptureFacts
+    from raft_dissect.values import Diagnostic
+
 
 TERM_CAUSES: dict[str, str] = {
     "election": "started an election",
@@ -154,6 +157,15 @@ def other_connections(kinds: Mapping[str, int], tls_ports: Sequence[int] = (), l
     if tls_ports and kinds.get("tls"):
         text += f"; {about_tls(tls_ports)}"
     return text
+
+
+def losses(facts: CaptureFacts) -> tuple[dict[str, int], list[Diagnostic]]:
+    """Return the counts and the examples of the diagnostics, except for other protocols on a Raft port.
+
+    Such connections are normal, because LXD serves its API on that port. They are counted with the other connections.
+    """
+    counts = {kind: count for kind, count in facts.diagnosed.items() if kind != "not_raft"}
+    return counts, [diagnostic for diagnostic in facts.diagnostics if diagnostic.kind != "not_raft"]
 
 
 def about_wrappers(wrappers: Sequence[str]) -> str:

@@ -10,8 +10,10 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raft_dissect import analyze
+from raft_dissect.values import Member, MemberList
 from tests.support.drive.command import run
 from tests.support.drive.recording import manifests, outages, record
+from tests.support.paths import TEST_DATA
 from tests.support.rig.networks import needs_root
 
 if TYPE_CHECKING:
@@ -113,3 +115,22 @@ def test_the_unit_records_with_the_given_options() -> None:
     assert ' "--on-incident=/bin/mail -s \'a \\"b\\"\'" --content' in start
     assert all(word in start for word in ("--keep=3600s", "--metrics=127.0.0.1:9100"))
     assert 'ReadWritePaths="-/srv/100%% $raft"' in unit
+
+
+def test_a_bundle_is_read_with_its_names_and_members(tmp_path: Path) -> None:
+    members = MemberList(tuple(Member(f"10.0.0.{id_}:9001", "voter", id_) for id_ in (1, 2, 3)))
+    record(outages(25, (2, 10, 25)), tmp_path, names={"2": "beta"}, members=members, ports=[9001])
+    (bundle,) = (tmp_path / "incidents").iterdir()
+    assert "2/3 voters" in run("health", str(bundle)).out
+    assert "Server beta" in run("report", str(bundle)).out
+    assert "Server gamma" in run("report", "--name", "2=gamma", f"{bundle}/").out
+    assert run("messages", str(bundle)).code == run("audit", str(bundle)).code == 0
+    assert "it is a directory" in run("report", str(tmp_path)).err
+
+
+def test_the_api_traffic_of_lxd_does_not_make_a_report_incomplete(tmp_path: Path) -> None:
+    """The capture has the process and the packets of a member. LXD serves its API on the Raft port."""
+    capture = TEST_DATA / "drills" / "1660-lxd-5-unplug-leader" / "at2.process+wire.whole.pcapng.gz"
+    text = run("report", "--port", "8443", "--html", f"{tmp_path}/report.html", str(capture)).out
+    assert (text.count("were left out"), "incomplete" in text) == (1, False)
+    assert "not_raft" not in text + (tmp_path / "report.html").read_text()

@@ -18,7 +18,7 @@ from raft_dissect.report.html.tables import TablePart, Tables, missing, table
 from raft_dissect.report.html.timeline import LEFT, RIGHT, Timeline, definitions
 from raft_dissect.report.names import addresses_of, names_in
 from raft_dissect.report.text.status import status
-from raft_dissect.report.words import SKIPPED, about_wrappers, other_connections
+from raft_dissect.report.words import SKIPPED, about_wrappers, losses, other_connections
 from raft_dissect.results.condition import conditions
 from raft_dissect.util.units import counted, duration, size
 
@@ -243,9 +243,7 @@ class _Page:
         scale = TimeScale(first, last, LEFT, RIGHT)
         watched = cluster.watched
         findings = [finding for finding in self._report.root_causes if finding.cluster == cluster.number - 1]
-        diagnostics, presence = (
-            (capture.diagnostics, {}) if watched is None else (watched.diagnostics, watched.presence)
-        )
+        diagnostics, presence = (losses(capture)[1], {}) if watched is None else (watched.diagnostics, watched.presence)
         timeline = Timeline(facts, findings, diagnostics, presence, context, scale)
         caption = (
             f"Time zone: {context.clock.day(first)[20:] or 'local'}. "

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.report.html.context import NOTHING
 from raft_dissect.report.html.markup import append, element
 from raft_dissect.report.sections import ESTIMATED, SECTIONS, TOPICS
-from raft_dissect.report.words import LEADER_UNKNOWN
+from raft_dissect.report.words import LEADER_UNKNOWN, losses
 from raft_dissect.util.units import counted, size
 
 if TYPE_CHECKING:
@@ -129,12 +129,14 @@ class Tables:
 
 def missing(facts: CaptureFacts, context: Context) -> Iterator[Element]:
     """Yield the reasons why the report may be incomplete."""
-    sentences = []
+    sentences, (diagnosed, diagnostics) = [], losses(facts)
+    if facts.unread_beside_raft:
+        sentences.append(f"{counted(facts.unread_beside_raft, 'TLS connection')} to Raft ports could not be decrypted")
     if facts.partial:
         sentences.append(f"{counted(facts.partial, 'message')} only partly captured")
     if facts.cut_packets:
         sentences.append(f"{counted(facts.cut_packets, 'packet')} truncated by the snaplen; use tcpdump -s 0")
-    sentences += [f"{counted(count, 'diagnostic')} of kind {kind}" for kind, count in facts.diagnosed.items()]
+    sentences += [f"{counted(count, 'diagnostic')} of kind {kind}" for kind, count in diagnosed.items()]
     if sentences:
         yield element("ul", *(element("li", sentence) for sentence in sentences))
     else:
@@ -148,7 +150,7 @@ def missing(facts: CaptureFacts, context: Context) -> Iterator[Element]:
             diagnostic.detail,
             context.frame(diagnostic.place),
         )
-        for diagnostic in facts.diagnostics
+        for diagnostic in diagnostics
     ]
     if rows:
         yield table(("time", "kind", "connection", "#size", "detail", "#frame"), rows, "Missing data")

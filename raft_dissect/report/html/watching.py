@@ -10,6 +10,7 @@ from raft_dissect.report.highlights import highlight_times
 from raft_dissect.report.html.excerpt import Excerpt, HighlightCollector, IntervalCollector
 from raft_dissect.report.html.presence import Interval, PresenceCollector
 from raft_dissect.report.html.rows import values
+from raft_dissect.report.words import losses
 from raft_dissect.values import Diagnostic, Message, StreamOpened
 
 if TYPE_CHECKING:
@@ -95,7 +96,7 @@ class Watcher:
         return Watched(
             self._excerpt.ladder(self._identities, of, [*highlight_times(report, number)], report.capture.last_ns or 0),
             self._presence.presence(self._identities, of),
-            [gap for gap in report.capture.diagnostics if gap.stream is None or of(gap.stream)],
+            [gap for gap in losses(report.capture)[1] if gap.stream is None or of(gap.stream)],
         )
 
 

@@ -11,7 +11,7 @@ from raft_dissect.report.text.page import Page
 from raft_dissect.report.text.section_text import section_lines
 from raft_dissect.report.text.status import status
 from raft_dissect.report.text.terminal import DEFAULT_WIDTH, SEVERITY_COLOURS, Style, wrapped
-from raft_dissect.report.words import SKIPPED, about_tls, about_wrappers, other_connections
+from raft_dissect.report.words import SKIPPED, about_tls, about_wrappers, losses, other_connections
 from raft_dissect.results.condition import conditions
 from raft_dissect.results.model import MAX_DIAGNOSTICS
 from raft_dissect.util.units import counted, duration, size
@@ -192,6 +192,8 @@ def _capture(facts: CaptureFacts, clock: Clock, *, is_brief: bool) -> Iterator[s
         yield f"No Raft traffic found{also}"
     if facts.tls_ports and facts.other_streams.get("tls"):
         yield about_tls(facts.tls_ports)
+    elif facts.raft_streams and facts.other_streams.get("tls") and not facts.unread_beside_raft:
+        yield "The TLS connections carry no Raft, but other traffic such as API requests, and were left out"
     if facts.other_streams.get("dqlite_client"):
         yield "`raft-dissect sql` shows the clients' statements and their latency"
     yield from _missing(facts, clock, is_brief=is_brief)
@@ -209,10 +211,11 @@ def _missing(facts: CaptureFacts, clock: Clock, *, is_brief: bool) -> Iterator[s
     if facts.skipped and (not is_brief or facts.wrappers or any("fragment" in reason for reason in facts.skipped)):
         reasons = ", ".join(f"{count:,} {SKIPPED.get(reason, reason)}" for reason, count in facts.skipped.items())
         yield f"skipped non-TCP packets: {reasons}{about_wrappers(facts.wrappers)}"
-    for diagnostic in facts.diagnostics[:_MAX_DIAGNOSTICS]:
+    diagnosed, diagnostics = losses(facts)
+    for diagnostic in diagnostics[:_MAX_DIAGNOSTICS]:
         where = f" on {diagnostic.stream.source} > {diagnostic.stream.destination}" if diagnostic.stream else ""
         amount = f" {size(diagnostic.size)}:" if diagnostic.size is not None and diagnostic.kind != "dropped" else ""
         yield f"{diagnostic.kind} at {clock.time(diagnostic.place.time_ns, 3)}{where}:{amount} {diagnostic.detail}"
-    more = sum(facts.diagnosed.values()) - min(len(facts.diagnostics), _MAX_DIAGNOSTICS)
+    more = sum(diagnosed.values()) - min(len(diagnostics), _MAX_DIAGNOSTICS)
     if more > 0:
         yield f"and {counted(more, 'more diagnostic')}; --json lists the first {MAX_DIAGNOSTICS:,}"
