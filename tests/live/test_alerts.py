@@ -16,6 +16,8 @@ import pytest
 from raft_dissect.dissection import Dissection
 from raft_dissect.live.loop import Loop
 from raft_dissect.live.metrics import MetricsView, known
+from tests.support.build.scripts import Script
+from tests.support.build.transformations import numbered
 from tests.support.drive.scrapes import ANYWHERE, Scrape, Scraper
 from tests.support.effort import thorough
 from tests.support.paths import ROOT, SITUATIONS, TEST_DATA
@@ -103,6 +105,20 @@ def test_the_series_of_a_leader_do_not_vanish_when_it_loses_quorum(file: str) ->
 def test_has_leader_is_absent_while_the_watched_server_is_down(file: str | Path) -> None:
     found = values(file, "has_leader")
     assert (0 in found, found[-1]) == (False, None)
+
+
+def test_a_follower_that_becomes_a_spare_raises_no_alert() -> None:
+    """The leader stops sending to a spare, and nothing else happens."""
+    script = Script()
+    for time in range(0, 5000, 500):
+        script.at(time).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
+    packets = script.packets()
+    later = packets[-1]._replace(data=bytes(60), time_ns=packets[-1].time_ns + 30 * 10**9)
+    with MetricsView(ANYWHERE) as metrics:
+        scraper = Scraper(metrics, 10 * INTERVAL)
+        Loop(Dissection(numbered([*packets, later])), [metrics, scraper]).run()
+        found = [scrape.get("raft_dissect_cluster_has_leader") for scrape in (*scraper.scrapes, Scrape(metrics))]
+    assert (found[0], {("1",): 0} in found, found[-1]) == ({("1",): 1}, False, {})
 
 
 def test_a_missing_server_keeps_its_series_in_a_long_outage(monkeypatch: pytest.MonkeyPatch) -> None:
