@@ -1,4 +1,4 @@
-"""Thresholds that decide when a server counts as silent, missing or recovered. All times are in nanoseconds."""
+"""Thresholds, in nanoseconds, that follow from TCP, Linux and the products. `timing.py` has those of Raft's timers."""
 
 from raft_dissect.util.units import SECOND_NS
 
@@ -10,18 +10,6 @@ JUST_NOW_NS = SECOND_NS
 """No conclusions are drawn about the last second of a capture, because a response may still be in flight."""
 FOLLOWING_NS = 2 * SECOND_NS
 """A follower responds at least this often, because a dqlite leader sends a request at least once a second."""
-NEW_REQUEST_NS = 900_000_000
-"""A message to a server that has been silent for this long is a new request, not a late response.
-
-No election timeout in use is shorter than this.
-"""
-UNANSWERED_NS = 2 * SECOND_NS
-"""If a Raft request is unanswered for this long, the receiver is considered unresponsive rather than slow."""
-HUNG_NS = 3 * SECOND_NS
-"""A process counts as hung after this much silence, which equals dqlite's election timeout.
-
-Shorter stalls are common on an overloaded host.
-"""
 HANDSHAKE_NS = 5 * SECOND_NS
 """If a TLS handshake gets no response for this long, CPU contention is not the explanation."""
 GONE_NS = 2 * SECOND_NS

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.servers.addresses import with_unroutable_address
 from raft_dissect.cluster.state.addressing import address_changes
 from raft_dissect.cluster.state.moves import is_tried, moves, reachable_addresses
-from raft_dissect.cluster.thresholds import RECONNECT_NS
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import SAFE_REJOIN, capital, server
 from raft_dissect.util.addresses import is_loopback
@@ -57,7 +56,9 @@ def moved(facts: ClusterFacts) -> Iterator[Finding]:
             _restore_address(names[0]) if facts.estimated else _how_to_find(facts, found, lost.sender, address),
             tuple(dict.fromkeys((*names, lost.sender))),
             (lost.place,),
-            ended=None if leads or (facts.end or lost.last).time_ns - lost.last.time_ns < RECONNECT_NS else lost.last,
+            ended=None
+            if leads or (facts.end or lost.last).time_ns - lost.last.time_ns < facts.timing.reconnect_ns
+            else lost.last,
         )
 
 

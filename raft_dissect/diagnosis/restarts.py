@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import Spans
 from raft_dissect.cluster.state.down import unwatched_exit
-from raft_dissect.cluster.thresholds import FOLLOWING_NS, HUNG_NS
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.missing import RESTART_SECONDS, how_often, seconds_of
 from raft_dissect.diagnosis.words import capital, seconds_between, server
@@ -56,7 +55,7 @@ def _restarts(facts: ClusterFacts, outages: Sequence[Absence]) -> list[Absence]:
 def _cost_the_leadership(facts: ClusterFacts, outage: Absence) -> bool:
     """Whether a leader closed its connections and was replaced. A leader that kept running would reconnect at once."""
     for gap in facts.leaderless:
-        if gap.ended_by == "elected" and 0 <= outage.begun.time_ns - gap.first.time_ns <= FOLLOWING_NS:
+        if gap.ended_by == "elected" and 0 <= outage.begun.time_ns - gap.first.time_ns <= facts.timing.following_ns:
             leader = facts.leader_at(gap.first)
             return leader is not None and leader.leader == outage.server
     return False
@@ -129,7 +128,7 @@ def _unseen_election(facts: ClusterFacts, outage: Absence) -> float:
     """Return the seconds until a new leader appeared, if a leader went down and the election was not captured."""
     for gap in facts.leader_unknown:
         leader = facts.leader_at(gap.first)
-        is_cause = 0 <= outage.begun.time_ns - gap.first.time_ns <= FOLLOWING_NS
+        is_cause = 0 <= outage.begun.time_ns - gap.first.time_ns <= facts.timing.following_ns
         if is_cause and leader is not None and leader.leader == outage.server and facts.leader_at(gap.last):
             return seconds_between(gap.first, gap.last)
     return 0.0
@@ -152,7 +151,7 @@ def _short_outages(facts: ClusterFacts, name: ServerName, times: Sequence[Absenc
     kind = "server_restarted" if was_restarted else "connections_lost"
     places = tuple(absence.place for absence in times[:10])
     seconds = max(_unseen_election(facts, absence) for absence in times) if was_restarted else 0.0
-    if seconds >= HUNG_NS / SECOND_NS:
+    if seconds >= facts.timing.hung_ns / SECOND_NS:
         text += f" It was the leader, and the capture shows no other leader for {duration(seconds)}."
         advice = f"Check the log of {server(name)} to see whether it crashed or was stopped."
         return Finding("warning", kind, text, advice, (name,), places, ended=times[-1].ended)

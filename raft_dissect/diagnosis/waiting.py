@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.cluster.thresholds import HUNG_NS, STALE_NS, TOGETHER_NS, WRITING_NS
+from raft_dissect.cluster.thresholds import STALE_NS, TOGETHER_NS, WRITING_NS
 from raft_dissect.diagnosis.clients import quoted
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
 from raft_dissect.diagnosis.words import listed, seconds_between, server
@@ -61,7 +61,7 @@ def _blocking(
     outages = [
         absence for absence in facts.absences if absence.server == name and absence.overlaps(gap.first, gap.last)
     ]
-    until_ns = silent_ns + min(HUNG_NS, 2 * round(facts.election_timeout_seconds * 1e9)) - _QUEUED_NS
+    until_ns = silent_ns + min(facts.timing.hung_ns, 2 * round(facts.election_timeout_seconds * 1e9)) - _QUEUED_NS
     if gap.last < evidence.end and seconds_between(gap.first, gap.last) < facts.election_timeout_seconds / 2:
         return None  # only a leadership transfer replaces a leader this quickly
     # A leader that is being shut down stops sending before its process exits.

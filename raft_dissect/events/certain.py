@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.facts import Snapshot
-from raft_dissect.cluster.thresholds import FOLLOWING_NS
 from raft_dissect.events.kinds import KINDS, ConnectionChange, Restart
 from raft_dissect.values import Place
 
@@ -188,7 +187,7 @@ def _is_out_of_sight(leadership: Leadership, facts: ClusterFacts) -> bool:
     """Whether a leader's messages stopped only because the follower at the capture point exited."""
     exits = (absence for absence in facts.absences if absence.evidence == "exited" and absence.server == facts.vantage)
     return leadership.leader != facts.vantage and any(
-        abs(absence.begun.time_ns - leadership.last.time_ns) <= FOLLOWING_NS for absence in exits
+        abs(absence.begun.time_ns - leadership.last.time_ns) <= facts.timing.following_ns for absence in exits
     )
 
 

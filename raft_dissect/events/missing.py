@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.absences import is_hang_of_replaced_leader
 from raft_dissect.cluster.state.quorum import quorum
-from raft_dissect.cluster.thresholds import MIN_REFUSALS, UNANSWERED_NS
+from raft_dissect.cluster.thresholds import MIN_REFUSALS
 from raft_dissect.events.certain import CertainEvent
 from raft_dissect.events.kinds import VoterCount
 from raft_dissect.util.addresses import split
@@ -43,8 +43,6 @@ _IN_FLIGHT_NS = 200_000_000
 """Messages that a server sent before it failed may still arrive for this long."""
 _SETTLED_NS = 30_000_000_000
 """An `Absence` that ended at least this long ago and has not changed produces no more events."""
-_CAMPAIGN_NS = 10_000_000_000
-"""Every voter is asked for its vote within this time, because dqlite's election timeout is at most 6 s."""
 
 
 class AbsenceEvents:
@@ -187,7 +185,7 @@ def _lasts(absence: Absence, horizon: Horizon, facts: ClusterFacts) -> bool:
     elif absence.kind != "down" and _may_be_packet_loss(absence, facts):
         lasting_ns = _LOSS_GRACE_NS
     elif is_hang_of_replaced_leader(absence, facts):  # it is over, so no later retransmission can change its kind
-        lasting_ns = UNANSWERED_NS
+        lasting_ns = facts.timing.following_ns
     if absence.ended is not None:
         return absence.ended.time_ns - absence.begun.time_ns >= lasting_ns
     return horizon.silence(absence.place) >= lasting_ns
@@ -239,7 +237,7 @@ def _nobody_leads(facts: ClusterFacts, members: Quorum, horizon: Horizon) -> boo
     asked = any(
         election.place > since and horizon.silence(election.place) >= _SILENCE_NS for election in facts.elections
     )
-    return silent_ns >= (_SILENCE_NS if members.is_known or asked else _CAMPAIGN_NS)
+    return silent_ns >= (_SILENCE_NS if members.is_known or asked else facts.timing.reconnect_ns)
 
 
 def _count(members: Quorum) -> VoterCount:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.state.server_states import ClusterState, ServerState
-from raft_dissect.cluster.thresholds import FOLLOWING_NS
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.live.availability import Availability, AvailabilityTracker
 from raft_dissect.results.condition import condition
@@ -105,7 +104,9 @@ def _is_outdated(finding: Finding, facts: ClusterFacts, state: ClusterState) -> 
 def _estimated_server(server: ServerFact, facts: ClusterFacts, found: Condition) -> ServerState:
     """Estimate a server's state. Encrypted traffic reveals the followers, but neither terms nor indexes."""
     seen_ns = (server.last_seen and server.last_seen.time_ns) or None
-    is_recent = seen_ns is not None and facts.end is not None and facts.end.time_ns - seen_ns <= FOLLOWING_NS
+    is_recent = (
+        seen_ns is not None and facts.end is not None and facts.end.time_ns - seen_ns <= facts.timing.following_ns
+    )
     is_absent = any(absence.server == server.name for absence in found.absences)
     return ServerState(
         name=server.name,

@@ -101,7 +101,7 @@ def _acknowledged(facts: ClusterFacts) -> Iterator[Backlog]:
             continue
         seen = facts.last_seen(pair.follower)
         is_large = pair.behind.entries >= _RETURNED_BEHIND or (pair.behind.bytes or 0) >= _LARGE_BYTES
-        patience_ns = _TRANSFER_NS if is_large else thresholds.CAMPAIGN_NS
+        patience_ns = _TRANSFER_NS if is_large else facts.timing.campaign_ns
         responds = seen is not None and facts.end.time_ns - seen.time_ns <= patience_ns
         is_long = pair.last.time_ns - pair.behind_since_ns >= _LONG_BEHIND_NS
         if pair.behind.entries >= _FAR_BEHIND or (responds and is_long and leader.ended_by == "capture_end"):
@@ -116,7 +116,7 @@ def from_responses(pairs: Iterable[tuple[ServerName, ServerName, Sequence[Lag]]]
     """Yield the backlogs for which measured lag is the only evidence; `pairs` are (leader, follower)."""
     for leader, follower, lags in pairs:
         behind = list(takewhile(lambda lag: lag.entries >= _BEYOND_PIPELINE, reversed(lags)))[::-1]
-        if not behind or end.time_ns - behind[-1].place.time_ns > thresholds.CAMPAIGN_NS:
+        if not behind or end.time_ns - behind[-1].place.time_ns > thresholds.RETRY_NS:
             continue
         first, last = behind[0], behind[-1]
         if last.place.time_ns - first.place.time_ns >= _LONG_BEHIND_NS:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
-from raft_dissect.cluster.thresholds import CAMPAIGN_NS, FOLLOWING_NS, JUST_NOW_NS
+from raft_dissect.cluster.thresholds import JUST_NOW_NS
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ def health(facts: ClusterFacts, least: int = USUAL_VOTERS) -> Health:
     )
     nobody = nobody or bool(facts.leader_unknown and is_complete and members.lacking)
     absent = {absence.server for absence in members.missing}
-    recently = Place(end.time_ns - CAMPAIGN_NS, 0)
+    recently = Place(end.time_ns - facts.timing.campaign_ns, 0)
     unseen = (name for name in members.voters if name not in absent and not _is_active(facts, name, recently))
     members = members._replace(unseen=tuple(unseen), sees_leader=nobody)
     return Health("no_leader" if nobody else "unknown", None, members)
@@ -91,7 +91,7 @@ def _led(facts: ClusterFacts, leader: Leadership, members: Quorum, least: int) -
 def follows(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
     """Whether a server recently sent a message other than a vote request."""
     seen = facts.last_seen(name)
-    if seen is None or facts.end is None or facts.end.time_ns - seen.time_ns > FOLLOWING_NS:
+    if seen is None or facts.end is None or facts.end.time_ns - seen.time_ns > facts.timing.following_ns:
         return False
     asked = next((election for election in reversed(facts.elections) if election.candidate == name), None)
     return asked is None or asked.place <= leader.first or seen.time_ns - asked.place.time_ns > JUST_NOW_NS
