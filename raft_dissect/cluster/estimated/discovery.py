@@ -24,6 +24,8 @@ _WELL_KNOWN = 1024
 """Ports below this belong to other services."""
 _MAX_PORTS = 3
 """A host that tries more ports than this is treated as a port scanner."""
+_MAX_HOSTS = 64
+"""More hosts than this are the clients of one service, or the targets of a scan, and not the members of a cluster."""
 _REJECTION_WEIGHT = 3
 """An ICMP rejection counts as this many connection attempts, because it makes the sender back off."""
 _MANY_ATTEMPTS = 8
@@ -104,7 +106,8 @@ class EstimatedClusters:
         for port, pairs in attempts.items():
             counts = {pair: times for pair, times in pairs.items() if pair[0] not in scanners and pair[0] != pair[1]}
             hosts = {host for pair, times in counts.items() if times >= MIN_REFUSALS for host in pair}
-            if port >= _WELL_KNOWN and (len(hosts) > 2 or (hosts and sum(counts.values()) >= _MANY_ATTEMPTS)):
+            is_repeated = len(hosts) > 2 or (hosts and sum(counts.values()) >= _MANY_ATTEMPTS)
+            if port >= _WELL_KNOWN and is_repeated and len(hosts) <= _MAX_HOSTS:
                 found.append((hosts, {port}))
         return found
 

@@ -41,6 +41,7 @@ class Identities:
     def __init__(self) -> None:
         self._by_address: dict[str, Identity] = {}
         self._by_host: dict[str, set[int]] = {}
+        self._listeners: dict[str, dict[str, int]] = {}  # host: the id at each of its addresses
         self._addresses: dict[int, str] = {}
         self._candidates: dict[int, int] = {}  # stream number: the candidate id in its vote requests
         self._cache: dict[tuple[int, bool], Identity] = {}
@@ -120,13 +121,7 @@ class Identities:
         host = end.host
         if host == other.host:
             return _UNKNOWN
-        ids = self._by_host.get(host)
-        if not ids:
-            ids = {
-                identity.id
-                for address, identity in self._by_address.items()
-                if identity.id is not None and split(address)[0] == host
-            }
+        ids = self._by_host.get(host) or set(self._listeners.get(host, {}).values())
         if len(ids) != 1:
             return _UNKNOWN
         (id_,) = ids
@@ -136,6 +131,7 @@ class Identities:
         identity = Identity(id_, address, known_by)
         if self._by_address.get(address) != identity:
             self._by_address[address] = identity
+            self._listeners.setdefault(split(address)[0], {})[address] = id_
             self._addresses[id_] = address
             self._cache.clear()
             self.changes += 1

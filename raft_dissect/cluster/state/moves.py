@@ -87,8 +87,9 @@ def _is_the_moved_server(facts: ClusterFacts, server: ServerFact, lost: Unreache
     if server.name == lost.receiver:
         is_duplicate = any(duplicate.server == server.name for duplicate in facts.two_hosts)
         return lost.elsewhere and addresses[-1] != lost.address and not is_duplicate
+    if not any(election.candidate == server.name for election in facts.elections):
+        return False
     is_served = any(pair.follower == server.name for pair in facts.replication)
     is_sought = any(failure.receiver == server.name for failure in facts.unreached)
-    asks = any(election.candidate == server.name for election in facts.elections)
     is_leader = any(leadership.leader == server.name for leadership in facts.leaders)
-    return facts.last_seen(lost.receiver) is None and asks and not (is_served or is_sought or is_leader)
+    return facts.last_seen(lost.receiver) is None and not (is_served or is_sought or is_leader)
