@@ -15,7 +15,7 @@ from raft_dissect.report.words import (
     roles,
 )
 from raft_dissect.util import units
-from raft_dissect.util.addresses import is_place
+from raft_dissect.util.addresses import is_place, split
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -109,8 +109,8 @@ def snapshot_end(fact: Snapshot, writer: Writer, _: object) -> str:
 
 def target_address(fact: Unreached, page: Page, _: object) -> str:
     """Return the address of a failed delivery; only its `:port` if the receiver is shown by the same host."""
-    host = page.server(fact.receiver)
-    return fact.address.removeprefix(host) if fact.address.startswith(f"{host}:") else fact.address
+    host, port = split(fact.address)
+    return f":{port}" if host == page.server(fact.receiver) != fact.address else fact.address
 
 
 def retransmissions(fact: PathFact, page: Page, _: object) -> str:
