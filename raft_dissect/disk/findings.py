@@ -168,8 +168,8 @@ def _missing_state(assessment: Assessment, log: Log) -> Iterator[DiskFinding]:
             "new_cluster",
             "The directory has no Raft data, and belongs to the first server of a cluster. A start creates a new "
             "cluster with an empty database, and this server leads it alone.",
-            "Unless the cluster is new, do not start this server. Restore the directory, or remove this member from "
-            "the cluster and join it again as a new one.",
+            "Unless the cluster is new, do not start this server. If the other members have a quorum, remove this "
+            "member and join it again as a new one. Otherwise see `raft-dissect explain quorum`.",
         )
     elif log.lacks_beginning:
         name = log.spans[0].segment.name
@@ -180,7 +180,7 @@ def _missing_state(assessment: Assessment, log: Log) -> Iterator[DiskFinding]:
         yield DiskFinding("log_incomplete", text, _rejoin_or(assessment, restore), (name,))
     elif not log.last_index:
         text = "The server has no log and no snapshot. It waits for a leader, unless it is a cluster's first server."
-        advice = "Unless the server is joining, remove it from the cluster and join it again as a new one."
+        advice = "Unless the server is joining, remove it and join it again, but only while the others have a quorum."
         yield DiskFinding("empty_log", text, advice)
     else:
         expected = METADATA_FILES[: max((metadata.version for metadata in files.values()), default=0) or 1]
