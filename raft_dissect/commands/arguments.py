@@ -28,6 +28,10 @@ FILE is a pcap or pcapng file, plain or compressed (gzip, xz, bzip2, zstd, lz4).
 capture: parts of a rotation, or several capture points of one cluster."""
 
 
+_INPUT_OPTIONS = ("members", "tls_keys")
+"""The options that name an input file."""
+
+
 class CommandParser(argparse.ArgumentParser):
     """A parser that reports unknown arguments with the command's usage line instead of the top-level one."""
 
@@ -35,6 +39,9 @@ class CommandParser(argparse.ArgumentParser):
         found, unknown = super().parse_known_args(args, namespace)
         if unknown:
             self.error(f"unrecognized arguments: {' '.join(unknown)}")
+        for name in _INPUT_OPTIONS:
+            if getattr(found, name, None) == "-":
+                setattr(found, name, "/dev/stdin")
         _check_pipes(found)
         return found, unknown
 
@@ -50,7 +57,7 @@ class CommandParser(argparse.ArgumentParser):
 
 def _check_pipes(options: argparse.Namespace) -> None:
     """Exit if two inputs are the same pipe. The first would consume it, and the second would seem empty."""
-    named = (*getattr(options, "files", ()), getattr(options, "members", None), getattr(options, "tls_keys", None))
+    named = (*getattr(options, "files", ()), *(getattr(options, name, None) for name in _INPUT_OPTIONS))
     seen: dict[tuple[int, int], str] = {}
     for path in filter(None, named):
         with suppress(OSError, ValueError):  # opening it reports the error

@@ -94,6 +94,12 @@ def test_what_is_read_more_than_once_cannot_be_a_pipe(piped: Piped, tmp_path: Pa
         assert "must be a file and not a pipe" in done.err
 
 
+def test_a_dash_is_standard_input_for_a_member_list_too() -> None:
+    members, capture = TEST_DATA / "members" / "cluster.yaml", str(TEST_DATA / "members" / "go-dqlite.pcap.xz")
+    found = run_process("health", "--members", "-", capture, stdin=members.read_bytes())
+    assert found == run("health", "--members", str(members), capture)
+
+
 def test_two_inputs_cannot_share_a_pipe() -> None:
     done = run_process("health", "--members", "/dev/stdin", "-", stdin=b"")
     assert (done.code, "the same pipe" in done.err) == (2, True)
