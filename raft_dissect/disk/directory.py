@@ -54,7 +54,7 @@ class Directory(NamedTuple):
         return {name: content for name in sorted(self.files) if isinstance(content := self.files[name], type_)}
 
     def without(self, names: Collection[str]) -> Directory:
-        return self._replace(files={name: content for name, content in self.files.items() if name not in names})
+        return self._replace(files={name: self.files[name] for name in self.files.keys() - names})
 
     def snapshots(self) -> list[Snapshot]:
         """The snapshots that a server considers, oldest first: those with both files and some data."""
