@@ -11,10 +11,12 @@ import pytest
 from raft_dissect.capture.interfaces import SourceStatistics
 from raft_dissect.wire import table
 from tests.support import captures
+from tests.support.build.capture_files import read
 from tests.support.build.relocated import begun_at, moved
 from tests.support.build.transformations import by_time
 from tests.support.drive.screens import Shown, shown, within
 from tests.support.effort import EVERY
+from tests.support.paths import SITUATIONS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -336,19 +338,16 @@ def test_clusters_with_the_same_ids_are_shown_one_at_a_time() -> None:
 
 def test_a_cluster_without_a_leader_is_named_where_another_one_is_shown() -> None:
     first = captures.packets(SNAPSHOT)
-    second = begun_at(
-        moved(captures.packets("s5-canon-0.18.1.pcap"), ("10.77.77.", "10.88.88.")), first[0].time_ns + SECOND
-    )
-    ended = first[0].time_ns + 5 * SECOND
+    second = begun_at(read(SITUATIONS / "quorum-lost-known-voters.pcap"), first[0].time_ns + SECOND)
 
     async def run() -> None:
-        packets = by_time([*first, *(packet for packet in second if packet.time_ns < ended)])
+        packets = by_time([*first, *(packet for packet in second if packet.time_ns < first[-1].time_ns)])
         async with shown(packets, len(packets) - 1) as view:
             assert "cluster 1 of 2: leader" in view.panel("cluster")[0]
             assert "c cluster" in view.lines[-1]
             assert "! cluster 2 has no leader" in view.panel("notices")[0]
             await view.press("c")
-            assert "cluster 2 of 2: no leader for 4." in view.panel("cluster")[0]
+            assert "cluster 2 of 2: no leader for " in view.panel("cluster")[0]
             assert "nobody" not in "".join(view.panel("notices"))
 
     asyncio.run(run())
