@@ -6,9 +6,10 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.network.reach import MAX_TIMES
+from raft_dissect.cluster.state.health import Health, health
 from raft_dissect.cluster.thresholds import STARTING_NS
 from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.words import SAFE_REJOIN, capital, quorum_impact, seconds_between, server, servers
+from raft_dissect.diagnosis.words import SAFE_REJOIN, capital, impact_on, seconds_between, server, servers
 from raft_dissect.util.units import SECOND_NS, duration
 
 if TYPE_CHECKING:
@@ -43,7 +44,9 @@ def missing_servers(facts: ClusterFacts) -> Iterator[Finding]:
     for absence in facts.absences:
         if not _has_other_finding(facts, absence):
             groups.setdefault((absence.server, absence.kind, absence.ended is None), []).append(absence)
-    return (_finding(facts, times) for times in groups.values())
+    if groups:
+        found = health(facts)
+        yield from (_finding(facts, found, times) for times in groups.values())
 
 
 def _has_other_finding(facts: ClusterFacts, absence: Absence) -> bool:
@@ -58,7 +61,7 @@ def _has_other_finding(facts: ClusterFacts, absence: Absence) -> bool:
     return absence.evidence in ("isolated", "handshake") or (absence.kind == "cut_off" and is_blocked)
 
 
-def _finding(facts: ClusterFacts, times: Sequence[Absence]) -> Finding:
+def _finding(facts: ClusterFacts, found: Health, times: Sequence[Absence]) -> Finding:
     last = times[-1]
     name, longest = last.server, max(seconds_of(facts, absence) for absence in times)
     subject, state = capital(server(name)), STATES[last.kind]
@@ -77,7 +80,7 @@ def _finding(facts: ClusterFacts, times: Sequence[Absence]) -> Finding:
     return Finding(
         severity="note" if is_stall else "warning",
         kind=_KINDS[last.kind],
-        text=f"{what}: {evidence}.{'' if last.ended else quorum_impact(facts, name)}",
+        text=f"{what}: {evidence}.{'' if last.ended else impact_on(found, name)}",
         advice=advice,
         servers=tuple(dict.fromkeys((name, *_observers(facts, name)))),
         evidence=tuple(absence.place for absence in times[:10]),

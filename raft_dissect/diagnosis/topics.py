@@ -60,6 +60,7 @@ TOPICS: dict[str, Topic] = {
             ),
             Step("Look for out-of-memory kills and disk errors with `sudo dmesg -T`."),
             Step("Start the server, and confirm with `sudo ss -tlnp` that it listens on its cluster address."),
+            Step("If it does not start, run `sudo raft-dissect disk`, which names the file that prevents the start."),
             Step("If it is listening but its peers' connections are refused, see `raft-dissect explain addresses`."),
         ),
     ),

@@ -43,7 +43,7 @@ def pending_upgrades(facts: ClusterFacts, evidence: Evidence) -> Iterator[Findin
     upgraded = [member for member in members if member not in behind]
     is_schema = any(member.schema < newest[0] for member in behind)
     (old, old_names), (new, new_names) = _described(facts, evidence, behind), _described(facts, evidence, upgraded)
-    impact = "Upgraded members" if is_schema else "Upgraded members of LXD, and of early releases of Incus,"
+    impact = "Upgraded members" if is_schema else "Upgraded members of LXD, and of Incus before 6.0.2 and 6.4,"
     yield Finding(
         severity="warning",
         kind="upgrade_pending",

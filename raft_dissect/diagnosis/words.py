@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, RefusalReason, ServerName
+    from raft_dissect.cluster.state.health import Health
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.values import Place
 
@@ -68,7 +69,11 @@ def seconds_between(first: Place, last: Place) -> float:
 
 def quorum_impact(facts: ClusterFacts, name: ServerName) -> str:
     """Return a sentence, with a leading space, on how a missing server affects the quorum; empty if that is unknown."""
-    found = health(facts)
+    return impact_on(health(facts), name)
+
+
+def impact_on(found: Health, name: ServerName) -> str:
+    """Like `quorum_impact`, for a caller that describes many servers and computes the cluster's health once."""
     members = found.members
     if name in members.others:
         return " It is not a voter, so the quorum is not affected."
