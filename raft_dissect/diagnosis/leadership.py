@@ -191,7 +191,7 @@ def frequent_leader_changes(facts: ClusterFacts) -> Iterator[Finding]:
 def no_election(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
     """Report a server that knows no leader and sees no election, while its running peers keep asking it for one.
 
-    A spare knows no leader either, but then some other member names one, and nobody needs to keep asking.
+    A spare knows no leader either. But another member then names one, and the spare keeps a session open to it.
     """
     names = [known.name for known in facts.servers]
     if not facts.estimated or facts.absences or any(known.first_seen for known in facts.servers):
@@ -206,7 +206,15 @@ def no_election(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
             continue
         peers = [peer for peer in names if peer != name]
         recently_ns = end_ns - timing.campaign_ns
-        if peers and all(evidence.at_port(name, "greeted", peer).first_from(recently_ns) for peer in peers):
+        is_asked = all(evidence.at_port(name, "greeted", peer).first_from(recently_ns) for peer in peers)
+        opened = (found for peer in peers for route in evidence.routes(peer, name) for found in route.open)
+        has_session = any(
+            found.is_established
+            and (found.accepted is None or found.accepted.time_ns < recently_ns)
+            and found.served.last_ns
+            for found in opened
+        )
+        if peers and is_asked and not has_session and end_ns - last.time_ns <= 2 * timing.campaign_ns:
             yield Finding(
                 severity="problem",
                 kind="no_election",

@@ -147,6 +147,8 @@ def capture_at(facts: ClusterFacts, health: Health) -> str:
     """
     assert health.leader is not None
     leader = health.leader.leader
+    if facts.vantage == leader and health.members.is_known:
+        return "check that the member list is current, and that the leader can resolve and reach each voter's address"
     if facts.vantage == leader:
         return "capture for 2 minutes, or add --members"
     where = f"capture on the leader ({server(leader)})"

@@ -38,6 +38,8 @@ _HANDSHAKE_TIMEOUT_NS = 900_000_000
 """If the client abandons a handshake sooner than this, the missing response is not evidence of a server fault."""
 _ALERT_NS = 50_000_000
 """Maximum time between a `close_notify` alert, the response to it and the first FIN."""
+_KEEP_ALIVE_NS = 17_000_000_000
+"""An open connection shows a packet within this time, because Go's TCP keep-alive period is 15 s."""
 _BRIEF_NS = 200_000_000
 """A server that closes a connection within this time may be a proxy whose backend is not running."""
 
@@ -254,8 +256,9 @@ class ObservedConnection:
         if payload.last_ns:
             edges = payload.timeline().edges
             places += edges[0], edges[-1]
-            if self.found is not None and not self.observations.drops.edges:  # it was opened before the capture began
-                places.append(Place(self.observations.first_ns or self.found.time_ns, 0))
+            start_ns = self.observations.first_ns
+            if self.found is not None and 0 <= self.found.time_ns - start_ns <= _KEEP_ALIVE_NS:
+                places.append(Place(start_ns, 0))  # it was opened before the capture began
         if self.end is not None and self.end.by_client == of_client and places:
             places.append(self.end.place)
         return places

@@ -69,3 +69,10 @@ def test_a_list_that_lacks_the_leader_is_rejected_with_a_reason(tmp_path, hosts,
 )
 def test_an_ipv6_member_is_found_in_any_notation_and_by_its_resolved_name(member):
     assert Directory([7], [Binding(7, "[fd77::1]:9000", "listens")]).find(member) == 7
+
+
+def test_names_that_cannot_be_told_apart_are_not_given_to_servers(tmp_path):
+    members = tmp_path / "members.csv"
+    members.write_text("".join(f"db{n},https://db{n}.test:9001,database,x86_64,default,,ONLINE,\n" for n in (3, 1, 2)))
+    (facts,) = analyze(sealed(THREE.packets(), None, Sealing(TLS_1_3)), members=members).all_clusters
+    assert [(member.name, member.role) for _, member in facts.listed] == [(None, "voter")] * 3

@@ -147,6 +147,7 @@ def _on_a_peer(name: ServerName, host: str, facts: ClusterFacts, evidence: Evide
         for server in facts.servers
         if server.name != name
         for other in evidence.hosts(server.name)
+        if other != host and _subnet(other) == _subnet(host)  # otherwise that member may be a router
         for claim in evidence.source_claims(other)[-1:]
     }
     # With ipvlan or proxy ARP, all servers share one MAC address.
@@ -154,6 +155,11 @@ def _on_a_peer(name: ServerName, host: str, facts: ClusterFacts, evidence: Evide
     if len(holders) != 1 or len(local) < 2:
         return None
     return Conflict(name, host, (), (mac,), refusals[0].place, None, holders[0])
+
+
+def _subnet(host: str) -> str:
+    """Return an IP address without its last part."""
+    return host.rpartition(":" if ":" in host else ".")[0]
 
 
 def _names(facts: ClusterFacts) -> list[ServerName]:

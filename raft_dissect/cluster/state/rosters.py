@@ -13,14 +13,14 @@ from raft_dissect.cluster.facts.hosts import ListedServer
 from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.state.moves import old_names
 from raft_dissect.util.addresses import is_literal, split
-from raft_dissect.values import Place
+from raft_dissect.values import Member, Place
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ListProblem, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
-    from raft_dissect.values.members import Member, MemberList
+    from raft_dissect.values.members import MemberList
 
 
 def with_rosters(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
@@ -73,7 +73,19 @@ def _matched(
     mismatch = (
         ListMismatch(listed.place, problem, doubtful, tuple(unlisted)) if problem or doubtful or unlisted else None
     )
-    return [] if problem else [ListedServer(names[member], member) for member in listed.members], mismatch
+    # Elimination gives the roles of several servers, but not which of them has which name.
+    is_arbitrary = len(assumed) > 1 and any(name != split(member.address)[0] for member, name in assumed.items())
+    entries = (
+        _anonymous(names[member], member, evidence)
+        if is_arbitrary and member in assumed
+        else ListedServer(names[member], member)
+        for member in listed.members
+    )
+    return [] if problem else list(entries), mismatch
+
+
+def _anonymous(name: ServerName, member: Member, evidence: Evidence) -> ListedServer:
+    return ListedServer(name, Member(min(evidence.directory.addresses(name), default=str(name)), member.role))
 
 
 def _name(member: Member, evidence: Evidence) -> ServerName | None:

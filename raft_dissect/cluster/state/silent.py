@@ -199,13 +199,16 @@ class _Server:
 
     def at_the_start(self) -> Iterator[Episode]:
         """Yield an episode if the server ignored its leader from the start of the capture, and then returned."""
-        first = self._raft.first_from(0) if self._evidence.has_start and not self._facts.estimated else None
-        if first is None:
+        facts, name = self._facts, self._name
+        first = self._raft.first_from(0) if self._evidence.has_start and facts.leaders else None
+        if first is None or any(snapshot.follower == name for snapshot in facts.snapshots):
             return
-        for leader in self._facts.leaders[:1]:
-            asked = self._evidence.raft_from(leader.leader, self._name).first_from(self._evidence.since_ns)
+        # Only readable requests count. The rest of a long message needs no response.
+        leader = facts.leaders[0]
+        flows = (flow for flow in facts.traffic if (flow.sender, flow.receiver) == (leader.leader, name))
+        for asked in (flow.first for flow in flows if flow.first.time_ns >= self._evidence.since_ns):
             is_led = leader.last >= first and self._response_would_show(leader.leader)
-            if asked is not None and is_led and first.time_ns - asked.time_ns >= self._timing.campaign_ns:
+            if is_led and first.time_ns - asked.time_ns >= self._timing.campaign_ns:
                 yield self._episode(asked, asked, first)
 
     def at_the_end(self) -> Iterator[Episode]:
