@@ -11,12 +11,13 @@ from raft_dissect import cli
 from raft_dissect.audit import RULES
 from raft_dissect.diagnosis.kinds import KINDS as FINDINGS
 from raft_dissect.diagnosis.topics import TOPICS
+from raft_dissect.disk.results import KINDS as DISK_FINDINGS
 from raft_dissect.events.kinds import KINDS as EVENTS
 from raft_dissect.events.kinds import LIVE_KINDS
 from tests.support.drive.command import run, run_on_terminal
 from tests.support.paths import SITUATIONS
 
-NAMES = [*TOPICS, *FINDINGS, *EVENTS, *LIVE_KINDS]
+NAMES = [*TOPICS, *FINDINGS, *DISK_FINDINGS, *EVENTS, *LIVE_KINDS]
 
 
 def test_the_command_in_a_report_leads_to_the_log_of_a_crashing_server() -> None:
