@@ -229,16 +229,20 @@ def _no_quorum(facts: ClusterFacts, interval: Leaderless, _: Leadership | None) 
     moments = [absence.begun for absence in facts.absences if absence.overlaps(interval.first, interval.last)]
     if not moments:
         return None
+    if is_ongoing:  # if enough voters have returned, the election is merely outstanding
+        now = quorum(facts, interval.last)
+        is_ongoing = bool(now.lacking if now.all_vote else len(now.missing) > 1)
     moments = [interval.last] if is_ongoing else moments
     members = min(
         (quorum(facts, max(moment, interval.first)) for moment in moments), key=lambda found: found.surplus_voters
     )
     names = tuple(sorted((absence.server for absence in members.missing), key=str))
     text = describe(members.missing, is_ongoing=is_ongoing)
+    advice = _advice(members, is_ongoing=is_ongoing)
+    if interval.ended_by == "capture_end" and not is_ongoing:
+        advice = f"Wait for the next election, because enough voters are back. {advice}"
     if not members.all_vote and len(names) > 1:
-        return Cause(
-            text, f"{capital(bring_back(members))}." if is_ongoing else _advice(members, is_ongoing=False), names
-        )
+        return Cause(text, f"{capital(bring_back(members))}." if is_ongoing else advice, names)
     if not members.lacking:
         return None
     text += (
@@ -246,7 +250,7 @@ def _no_quorum(facts: ClusterFacts, interval: Leaderless, _: Leadership | None) 
     )
     if members.others:
         text += f", and {servers(members.others)} cannot vote"
-    return Cause(text, _advice(members, is_ongoing=is_ongoing), names)
+    return Cause(text, advice, names)
 
 
 def _advice(members: Quorum, *, is_ongoing: bool) -> str:

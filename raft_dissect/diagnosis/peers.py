@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknown, ServerName
+    from raft_dissect.values import Place
 
 
 def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
@@ -46,23 +47,39 @@ def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def past_silences(facts: ClusterFacts) -> Iterator[Finding]:
-    """Yield the latest ended periods without a visible leader that no missing server or failed link explains."""
+    """Yield the latest ended periods without a visible leader that no single server or failed link explains."""
     gaps = [gap for gap in facts.leader_unknown if gap.cause in ("one_place", "voter_has_leader")]
     past = (absence for absence in facts.absences if absence.evidence == "isolated" and absence.ended)
     if while_led := [absence for absence in past if not any(absence.overlaps(gap.first, gap.last) for gap in gaps)]:
         yield _unanswered(facts, while_led)
     for gap in gaps[-MAX_SEPARATE_FINDINGS:]:
         before, after = facts.leader_at(gap.first), facts.leader_at(gap.last)
-        if before is None or after is None or gap.first.file != gap.last.file:
-            continue
         missing = [absence for absence in facts.absences if absence.overlaps(gap.first, gap.last)]
         faults = (fault for fault in facts.link_faults if fault.place <= gap.last)
         if any(fault.ended is None or fault.ended >= gap.first for fault in faults):
             continue
-        if isolated := [absence for absence in missing if absence.evidence == "isolated"]:
-            yield _isolated(facts, gap, isolated)
-        elif not missing and _is_outage(facts, gap):
+        if after is not None and (isolated := [absence for absence in missing if absence.evidence == "isolated"]):
+            yield _lost_contact(facts, gap, isolated)
+        elif before and after and not missing and gap.first.file == gap.last.file and _is_outage(facts, gap):
             yield _silent_leader(gap, before.leader, after.leader)
+        elif lost := _lost_together(facts, gap, missing):
+            yield _lost_contact(facts, gap._replace(last=min(gap.last, lost[0])), lost[1])
+
+
+def _lost_together(
+    facts: ClusterFacts, gap: LeaderUnknown, missing: Sequence[Absence]
+) -> tuple[Place, list[Absence]] | None:
+    """Return the last moment of a period at which two peers were missing, and their absences, unless they still are."""
+    peers = [absence for absence in missing if absence.server != facts.vantage and absence.kind != "cut_off"]
+    if len(peers) < len(missing) or sum(absence.ended is None for absence in peers) > 1:
+        return None
+    for end in sorted((absence.ended for absence in peers if absence.ended is not None), reverse=True):
+        last = min(end, gap.last)
+        together = [absence for absence in peers if absence.overlaps(last, last)]
+        since = max((gap.first, *(absence.begun for absence in together)))
+        if len({absence.server for absence in together}) > 1 and last.time_ns - since.time_ns >= facts.timing.hung_ns:
+            return last, together
+    return None
 
 
 def _is_outage(facts: ClusterFacts, gap: LeaderUnknown) -> bool:
@@ -70,7 +87,7 @@ def _is_outage(facts: ClusterFacts, gap: LeaderUnknown) -> bool:
     return facts.timing.hung_ns <= gap.last.time_ns - gap.first.time_ns <= facts.timing.election_ns
 
 
-def _isolated(facts: ClusterFacts, gap: LeaderUnknown, missing: Sequence[Absence]) -> Finding:
+def _lost_contact(facts: ClusterFacts, gap: LeaderUnknown, missing: Sequence[Absence]) -> Finding:
     names = tuple(dict.fromkeys(absence.server for absence in missing))
     observers = _observers(facts, names)
     return Finding(
@@ -78,7 +95,9 @@ def _isolated(facts: ClusterFacts, gap: LeaderUnknown, missing: Sequence[Absence
         kind="peers_down",
         text=f"No leader was visible {_where(facts)} for {duration(seconds_between(gap.first, gap.last))}: "
         f"{describe(list({absence.server: absence for absence in missing}.values()), is_ongoing=False)}.",
-        advice=f"Check {_own_side(observers)} first, then {servers(names)}.",
+        advice=f"Check {_own_side(observers)} first, then {servers(names)}."
+        if any(absence.evidence == "isolated" for absence in missing)
+        else f"Check what {servers(names)} have in common: a host, a storage system, or a network.",
         servers=(*observers, *names),
         evidence=tuple(sorted(absence.place for absence in missing))[:10],
         ended=gap.last,

@@ -40,6 +40,7 @@ _DOUBTS = {
     "slow": "its latest writes took {}",
     "unanswered": "a request has been waiting for {}",
     "failing": "writes have been failing for {}",
+    "dropped": "the capture dropped packets, and lacks an acknowledgement that has been due for {}",
 }
 """Maps each kind of `WriteDoubt` to its description."""
 

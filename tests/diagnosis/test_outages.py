@@ -12,6 +12,7 @@ from tests.support.build.tcp_fields import sent_at
 from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
 from tests.support.build.transformations import by_time
 from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
 
 
 def written(path, script, *others, is_encrypted=False):
@@ -90,3 +91,10 @@ def test_a_follower_reports_a_pause_in_the_heartbeats(tmp_path, pause, kinds):
     members = member_list(tmp_path / "cluster.yaml", voters=(1, 2, 3))
     file = written(tmp_path / "pause.pcap", script, is_encrypted=True)
     assert [kind for kind, _ in alarms("--members", members, file)] == kinds
+
+
+def test_an_outage_lasts_until_the_returned_voters_have_elected_a_leader():
+    """The leader lost both followers for 50 s, and the capture ends 3 s after one of them is plugged in again."""
+    (file,) = (TEST_DATA / "drills").glob("0101-*/at1.wire.pcap.gz")
+    assert alarms(str(file))[0][0] == "no_leader"
+    assert "wait for the next election" in run("health", str(file)).out

@@ -215,9 +215,12 @@ class SlowStores(NamedTuple):
 class WriteDoubt(NamedTuple):
     """A sign that the latest writes do not go well. One sample suffices, so it does not prove a fault."""
 
-    kind: Literal["slow", "unanswered", "failing"]
+    kind: Literal["slow", "unanswered", "failing", "dropped"]
     seconds: float
-    """How long a write took, how long it has been waiting, or how long writes have been failing."""
+    """How long a write took, how long it has been waiting, or how long writes have been failing.
+
+    With `dropped`, an entry has been waiting for this long, but its acknowledgement may be missing from the capture.
+    """
 
 
 class Written(NamedTuple):

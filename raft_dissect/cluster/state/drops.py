@@ -67,10 +67,15 @@ def is_blind(evidence: Evidence) -> bool:
 
 
 def observed_backlogs(facts: ClusterFacts, evidence: Evidence) -> Iterator[Backlog]:
-    """Yield the lagging followers. After recent capture drops, yield only those that were seen to reject entries."""
-    is_complete = not is_blind(evidence)
+    """Yield the lagging followers, unless dropped acknowledgements can explain the lag. A rejection proves it."""
+    is_complete, window_ns = not is_blind(evidence), facts.timing.following_ns
     rejecting = {catch_up.follower for catch_up in facts.catch_ups if catch_up.finished is None}
-    return (backlog for backlog in facts.backlogs if is_complete or backlog.follower in rejecting)
+    waiting = ((pair.follower, pair.behind_since_ns) for pair in facts.replication)
+    stuck_at_drop = {name for name, ns in waiting if ns is not None and evidence.drops.within(ns, ns + window_ns)}
+    for backlog in facts.backlogs:
+        is_artifact = backlog.evidence == "entries" and backlog.follower in stuck_at_drop
+        if (is_complete and not is_artifact) or backlog.follower in rejecting:
+            yield backlog
 
 
 def with_observed_leaderless(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:

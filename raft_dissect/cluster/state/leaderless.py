@@ -27,6 +27,8 @@ def settled(facts: ClusterFacts, last: Leaderless | None, evidence: Evidence | N
     hidden = [gap for gap in facts.leaderless if _observer_was_missing(facts, gap, own) or _is_stall(facts, gap)]
     is_open = last is not None and last.ended_by == "capture_end"
     verdict = _verdict(facts, last, evidence) if last is not None and is_open else None
+    if last is not None and is_open and not verdict and _awaits_election(facts, last, evidence):
+        verdict = True
     if last is not None and verdict is False and last in facts.leaderless and last not in hidden:
         hidden.append(last)
     unknown = [*facts.leader_unknown, *(LeaderUnknown(gap.first, gap.last, "one_place") for gap in hidden)]
@@ -55,6 +57,17 @@ def _past_outages(facts: ClusterFacts, ended: list[LeaderUnknown], evidence: Evi
             whole = _as_leaderless(facts, gap)
             if _verdict(facts, whole._replace(last=Place(last.time_ns - 1, 0)), evidence):
                 yield whole
+
+
+def _awaits_election(facts: ClusterFacts, gap: Leaderless, evidence: Evidence | None) -> bool:
+    """Whether a cluster was leaderless until enough voters returned, and has not had the time to elect a leader."""
+    since_ns = max(gap.last.time_ns - facts.timing.election_ns, gap.first.time_ns + thresholds.TOGETHER_NS)
+    if not any(absence.ended is not None and absence.ended.time_ns >= since_ns for absence in facts.absences):
+        return False
+    if any(other.first == gap.first and other.cause != "one_place" for other in facts.leader_unknown):
+        return False  # the capture might not show the new leader
+    ends = [shortage.ended.time_ns for shortage in shortages(facts) if shortage.ended is not None]
+    return bool(ends and ends[-1] >= since_ns and _verdict(facts, gap._replace(last=Place(ends[-1] - 1, 0)), evidence))
 
 
 def _as_leaderless(facts: ClusterFacts, gap: LeaderUnknown) -> Leaderless:

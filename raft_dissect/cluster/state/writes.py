@@ -109,13 +109,25 @@ def _doubts(facts: ClusterFacts, evidence: Evidence) -> Iterator[WriteDoubt]:
     for since_ns in sorted(asked):
         if end_ns - since_ns >= LONG_NS and not evidence.drops.within(since_ns, end_ns):
             yield WriteDoubt("unanswered", (end_ns - since_ns) / 1e9)
+    yield from _slow(leader, activities, facts, evidence)
+    for since_ns in sorted(waiting.values()):
+        if evidence.drops.within(since_ns, end_ns):
+            yield WriteDoubt("dropped", (end_ns - since_ns) / 1e9)
+
+
+def _slow(
+    leader: ServerName, activities: Iterable[ServerActivity], facts: ClusterFacts, evidence: Evidence
+) -> Iterator[WriteDoubt]:
+    """Yield a doubt if the latest write was slow, as the followers or the clients show it."""
+    end_ns = evidence.end.time_ns
     runs = (run for run in facts.slow_stores if run.leader == leader and not run.is_over)
     slow = {run.follower: run for run in runs if _is_current(run.last.time_ns, end_ns)}
     if slow and stalls_commits(facts, leader, slow, evidence.end):
         yield WriteDoubt("slow", min(run.mean_seconds for run in slow.values()))
     for clients in activities:
         if clients.latencies and clients.latencies[-1] >= SLOW_NS and _is_current(clients.written.last_ns, end_ns):
-            network = max((_round_trip(leader, name, facts, evidence) for name in waits), default=0)
+            followers = (pair.follower for pair in facts.replication if pair.leader == leader)
+            network = max((_round_trip(leader, name, facts, evidence) for name in followers), default=0)
             if clients.latencies[-1] - network * 1e9 >= SLOW_NS:
                 yield WriteDoubt("slow", clients.latencies[-1] / 1e9)
 
