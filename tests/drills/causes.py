@@ -63,7 +63,9 @@ SITUATION_KINDS = frozenset({"handshakes_aborted", "connection_pileup", "blockin
 """Causes that only a situation has, so that they are false as the root cause of any other fault."""
 
 UNRESPONSIVE = Cause(
-    frozenset({"server_unresponsive", "silent_follower"}), frozenset(), r"unresponsive|respond|silent|silence"
+    frozenset({"server_unresponsive", "silent_follower"}),
+    frozenset(),
+    r"unresponsive|respond|no response|silent|silence",
 )
 """The kinds that name a fault if the capture cannot show whether the process or the network failed."""
 NEED_THE_WIRE = frozenset({"server_hung", "server_gone", "firewall"})
