@@ -9,7 +9,6 @@ from __future__ import annotations
 from ipaddress import ip_address
 from typing import cast, get_args
 
-from raft_dissect.capture.host_records import MAX_RECORD_BYTES, decode_facts, encode_facts
 from raft_dissect.values import ConnectError, Endpoint, Place, ProcessEvent, ProcessEventKind, TimePassed
 
 _RECORDING = "recording"
@@ -22,6 +21,8 @@ def encode_record(item: ProcessEvent | TimePassed) -> bytes:
     if isinstance(item, TimePassed):
         return _RECORDING.encode()
     if item.facts is not None:
+        from raft_dissect.capture.host_records import MAX_RECORD_BYTES, encode_facts  # imported lazily: start-up time
+
         record = _INSPECTED + encode_facts(item.facts)
         return record if len(record) <= MAX_RECORD_BYTES else _RECORDING.encode()
     fields = {"hosts": ",".join(item.hosts), "peer": item.peer, "error": item.error}
@@ -36,6 +37,8 @@ def decode_record(comment: bytes, place: Place) -> ProcessEvent | TimePassed:
         return TimePassed(place.time_ns)
     try:
         if kind == "inspected":
+            from raft_dissect.capture.host_records import decode_facts  # imported lazily: start-up time
+
             return ProcessEvent("inspected", place, (), facts=decode_facts(comment.removeprefix(_INSPECTED)))
         hosts = tuple(_host(host) for host in fields.get("hosts", "").split(",") if host)
         peer, error = _failure(fields) if kind == "connect_failed" else (None, None)

@@ -51,6 +51,8 @@ _DOUBT_SECONDS = 45.0
 """The maximum while writes look slow or fail. An idle LXD writes every 10 s, and four slow writes prove a fault."""
 _PROBING_SECONDS = 10.0
 """The maximum with `--probe`. It covers a probe that times out twice, and leaves time to start within 15 s."""
+_MIN_PROBING_SECONDS = 6.0
+"""The least that remains of it after a slow start. It covers one timeout of a probe."""
 _WAIT_SECONDS = 300.0
 _OF_HOST = ("--local", "--probe", "--write", "--data-dir")
 _HISTORY_NS = 600_000_000_000
@@ -205,8 +207,8 @@ def _capture(options: argparse.Namespace) -> int:
     from raft_dissect.dissection import Dissection
     from raft_dissect.report.times import Clock
 
-    deadline = time.monotonic() + (options.wait or 0)
-    local = find_member(options, deadline)
+    begun = time.monotonic()
+    local = find_member(options, begun + (options.wait or 0))
     if local is None and options.local:
         return _print_absent(options)
     detected, stopped = local or LocalMember()
@@ -228,7 +230,7 @@ def _capture(options: argparse.Namespace) -> int:
             members=members if options.members else None,
         )
         dissection.observations.supplied_members = members  # until an inspection supplies a better list
-        stop = _IDLE if is_idle else _stop_rule(options, deadline)
+        stop = _IDLE if is_idle else _stop_rule(options, begun)
         report = _watch(dissection, stop, options, detected)
         is_unexplained = not (report.clusters or any(facts.hosts for facts in report.all_clusters))
         if not options.quiet and is_unexplained and _conditions(report, options)[0].state == "unknown":
@@ -279,15 +281,17 @@ def _recording(options: argparse.Namespace, capture: Capturing, stack: ExitStack
     return stack.enter_context(closing(Recording(capture, writer)))
 
 
-def _stop_rule(options: argparse.Namespace, deadline: float) -> _StopRule:
+def _stop_rule(options: argparse.Namespace, begun: float) -> _StopRule:
+    """`begun` is the start of the command in monotonic seconds. Setting up takes seconds on an overloaded host."""
     if options.seconds:
         return _StopRule(options.seconds, options.seconds, options.seconds, ())
     if options.wait:
         least = min(_MIN_SECONDS, options.wait)
-        most = max(deadline - time.monotonic(), least)
+        most = max(begun + options.wait - time.monotonic(), least)
         return _StopRule(least, most, most, ("healthy",))
     if options.probe:
-        return _StopRule(_MIN_SECONDS, _PROBING_SECONDS, _PROBING_SECONDS, ("healthy", "degraded", "no_leader"))
+        most = max(_PROBING_SECONDS - (time.monotonic() - begun), _MIN_PROBING_SECONDS)
+        return _StopRule(_MIN_SECONDS, most, most, ("healthy", "degraded", "no_leader"))
     in_doubt = _MAX_SECONDS if options.nagios else _DOUBT_SECONDS  # an agent kills a plugin that exceeds its timeout
     return _StopRule(_MIN_SECONDS, _MAX_SECONDS, in_doubt, ("healthy", "degraded", "no_leader"))
 

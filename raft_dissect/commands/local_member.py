@@ -7,7 +7,7 @@ import sys
 import time
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.commands.capturing import detect
+from raft_dissect.commands.capturing import detect, import_all
 from raft_dissect.commands.exits import usage
 from raft_dissect.commands.members import add_names
 
@@ -94,6 +94,7 @@ def inspect_once(options: argparse.Namespace, detected: Sources | None, members:
     """
     from raft_dissect.values.host import HostFacts
 
+    import_all(["raft_dissect.capture.host_records"])  # needed to write the facts, after root is dropped
     if detected is None:
         return members and HostFacts(members.members)
     from raft_dissect.host.inspection import Target

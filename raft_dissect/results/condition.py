@@ -218,8 +218,8 @@ def _seen_by_follower(facts: ClusterFacts, found: Condition) -> str | None:
     following = f"{server(name)} follows the leader, {server(found.leader)}"
     if (seconds := slow_store_seconds(facts, name)) is not None:
         return f"{following}, but took {duration(seconds)} to persist its latest entries, so check its disk"
-    is_probed = any(row.source == "probe" for row in found.table)
-    respond = is_probed and all(state in ("leader", "follower", "running") for state in states.values())
+    probed = {probed for probed, probe in facts.hosts[0].probes if probe.outcome == "responded"}
+    respond = bool(probed) and probed >= states.keys() - {name}
     others = "the other members respond, but only the leader sees whether they keep up"
     return (
         f"{'' if found.remarks else 'no fault found: '}{following}; "

@@ -102,6 +102,13 @@ def test_a_voter_that_refuses_probes_but_responds_to_its_leader_is_not_down(capt
     assert "is running, but refuses new connections" in record["next_step"]
 
 
+def test_a_follower_does_not_count_a_spare_that_refuses_probes_as_responding(capture):
+    line = run("health", capture(host(2, (*THREE, "spare"), {4: "refused"}), FOLLOWING)).out
+    assert "server node4 refuses connections" in line
+    assert "members respond" not in line
+    assert "no fault" not in line
+
+
 def test_a_stopped_spare_is_named_but_leaves_the_cluster_healthy(capture):
     done = run("health", capture(host(1, (*THREE, "spare"), {4: "refused"}), LEADING))
     assert (done.code, done.out.endswith("; server node4 refuses connections\n")) == (0, True)
