@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import socket
 import ssl
+import sys
 import time
 from contextlib import suppress
 from threading import Thread
@@ -30,6 +31,8 @@ _MAX_ADDRESSES = 4
 _MAX_THREADS = 256
 _RECEIVE_ERRORS = {socket.AF_INET: (socket.IPPROTO_IP, 11), socket.AF_INET6: (socket.IPPROTO_IPV6, 25)}
 """The socket options IP_RECVERR and IPV6_RECVERR."""
+_RECEIVED_BYTES = slice(128, 136)
+"""`tcpi_bytes_received` in `struct tcp_info`."""
 _MOST_ALIVE_FIRST: tuple[ProbeOutcome, ...] = ("responded", "stalled", "refused", "rejected", "timeout", "unreachable")
 _ERRORS: dict[int | None, ProbeOutcome] = {
     errno.ECONNREFUSED: "refused",
@@ -135,11 +138,17 @@ def _handshake(connection: socket.socket, endpoint: str) -> Probe:
     # The certificate is only read: nothing is sent that would need a trusted peer.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    try:
-        with context.wrap_socket(connection) as secured:
-            validity = certificate_validity(secured.getpeercert(binary_form=True) or b"")
-    except TimeoutError:
-        return Probe(endpoint, "stalled")
-    except OSError:  # an alert, or a server without TLS that closed the connection
-        return Probe(endpoint, "responded")
+    with context.wrap_socket(connection, do_handshake_on_connect=False) as secured:
+        try:
+            secured.do_handshake()
+        except TimeoutError:  # an overloaded prober can run out of time although the server has responded
+            return Probe(endpoint, "responded" if _has_received(secured) else "stalled")
+        except OSError:  # an alert, or a server without TLS that closed the connection
+            return Probe(endpoint, "responded")
+        validity = certificate_validity(secured.getpeercert(binary_form=True) or b"")
     return Probe(endpoint, "responded", *(validity or ()))
+
+
+def _has_received(connection: socket.socket) -> bool:
+    info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _RECEIVED_BYTES.stop)
+    return int.from_bytes(info[_RECEIVED_BYTES], sys.byteorder) > 1  # the SYN may count as one

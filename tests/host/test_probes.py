@@ -72,6 +72,17 @@ def test_a_closed_port_refuses_and_a_process_that_accepts_nothing_stalls():
     assert [result.outcome for result in found] == ["refused", "stalled"]
 
 
+def test_a_server_that_has_begun_to_respond_is_not_stalled():
+    def handle(connection):
+        connection.sendall(b"\x16\x03\x03\x01\x00")  # the header of a record
+        while connection.recv(1000):
+            pass
+
+    with serving(handle) as listener:
+        (found,) = probe([member(listener)], 2)
+    assert found.outcome == "responded"
+
+
 def test_a_name_is_probed_only_at_the_addresses_that_it_has_resolved_to(monkeypatch):
     monkeypatch.delattr(socket, "getaddrinfo")
     with serving(lambda connection: connection.recv(1)) as listener:
