@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import struct
+from functools import lru_cache
 from sys import intern
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -154,13 +155,19 @@ def ports_of(key: bytes) -> tuple[int, int]:
     return int.from_bytes(key[-4:-2], "big"), int.from_bytes(key[-2:], "big")
 
 
+@lru_cache(maxsize=1024)
+def _listener(host: bytes, port: int) -> Endpoint:
+    """Return one object for all connections to a port."""
+    return Endpoint(intern(host_text(host)), port)
+
+
 def endpoints_of(key: bytes) -> tuple[Endpoint, Endpoint]:
     """Return the source and destination of a direction. Host strings are interned to save memory."""
     host = (len(key) - 4) // 2
     source_port, destination_port = ports_of(key)
     return (
         Endpoint(intern(host_text(key[:host])), source_port),
-        Endpoint(intern(host_text(key[host : 2 * host])), destination_port),
+        _listener(key[host : 2 * host], destination_port),
     )
 
 

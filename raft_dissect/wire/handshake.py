@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import struct
+from functools import lru_cache
 from typing import Literal, NamedTuple
 
 from raft_dissect.wire import table
@@ -184,7 +185,13 @@ def _with_address(data: bytes, cut: Handshake, start: int, missing: int) -> Open
     if not nul or length - len(address) > 8 or text.encode() != address:
         return _UNKNOWN
     stale = padding if any(padding) else b""
-    return Opening("handshake", cut._replace(address=text, stale=stale), cut.length)
+    return Opening("handshake", _shared(cut._replace(address=text, stale=stale)), cut.length)
+
+
+@lru_cache(maxsize=1024)
+def _shared(handshake: Handshake) -> Handshake:
+    """Return one object for equal handshakes, because a server sends the same one to every peer."""
+    return handshake
 
 
 def broken_handshake(data: bytes) -> BrokenHandshake | Literal["more"] | None:

@@ -39,6 +39,11 @@ _TOGETHER_NS = 1_000_000_000
 """Retransmissions or zero windows that are at most this far apart are merged into one event."""
 
 
+_NO_COUNTS: dict[PathEventKind, int] = {}
+_OPENED_ONCE: dict[PathEventKind, int] = {"opened": 1}
+"""The counts of most paths. They are shared to save memory, so counts are replaced and never changed."""
+
+
 class _Events:
     """The events of a path or of a pair of addresses, with repetitions merged."""
 
@@ -48,7 +53,7 @@ class _Events:
         self.kept: list[PathEvent] = []
         self.hole: tuple[Place, Place] | None = None
         """The range in which connection events were dropped to save memory."""
-        self.counts: dict[PathEventKind, int] = {}
+        self.counts = _NO_COUNTS
         self.added = 0
         """The number of events so far, before merging."""
         self.interrupted = False
@@ -57,7 +62,10 @@ class _Events:
     def add(self, event: PathEvent, *, join: bool = False) -> None:
         """Append an event. With `join`, merge it into the previous event if both are of the same kind."""
         self.added += 1
-        self.counts[event.kind] = self.counts.get(event.kind, 0) + 1
+        if self.added == 1 and event.kind == "opened":
+            self.counts = _OPENED_ONCE
+        else:
+            self.counts = {**self.counts, event.kind: self.counts.get(event.kind, 0) + 1}
         last = self.kept[-1] if self.kept else None
         if join and not self.interrupted and last is not None and last.kind == event.kind:
             shut_seconds = max(last.shut_seconds, event.shut_seconds)
@@ -90,7 +98,7 @@ class _Path:
         self.events = _Events()
         self.segments = 0
         """Segments of the finished streams."""
-        self.round_trips = Histogram()
+        self.round_trips: Histogram | None = None
         """Round-trip times of the finished streams."""
         self.times: list[int] = []
         """Sorted retransmission times, in nanoseconds since the epoch."""
@@ -127,6 +135,7 @@ class _Path:
         """Add the statistics of a finished stream."""
         self.segments += stream.segments
         if stream.round_trips is not None:
+            self.round_trips = self.round_trips or Histogram()
             self.round_trips.merge(stream.round_trips)
 
 
@@ -397,7 +406,8 @@ def _last_of(event: PathEvent) -> int:
 def _round_trips(paths: Iterable[_Path], streams: Iterable[Stream]) -> Histogram:
     merged = Histogram()
     for path in paths:
-        merged.merge(path.round_trips)
+        if path.round_trips is not None:
+            merged.merge(path.round_trips)
     for stream in streams:
         if stream.round_trips is not None:
             merged.merge(stream.round_trips)

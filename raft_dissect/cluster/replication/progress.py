@@ -37,6 +37,7 @@ _STALL_NS = 1_000_000_000
 _MOMENT_NS = 10_000_000
 """Writes acknowledged within this time count as one sample, because a single disk stall delays all of them."""
 _COMMAND, _SLOW_NS = table.COMMAND, SLOW_NS  # C constants in the compiled build
+_NO_COUNTS: dict[int, int] = {}
 _NOTHING: list[Any] = []
 _NO_TERMS: dict[int, tuple[Place, Place]] = {}
 """Shared empty containers, replaced on first use. A large cluster has thousands of pairs that never need them."""
@@ -124,7 +125,7 @@ class Progress:
         """The follower's match index; -1 while it is unknown in this term."""
         self.requests = self.heartbeats = self.answered = 0
         self.entries = self.bytes = self.again = self.commands = 0
-        self.other_types: dict[int, int] = {}
+        self.other_types = _NO_COUNTS
         self.sizes = Histogram()
         self.intervals = Histogram()
         """Nanoseconds between consecutive requests."""
@@ -233,6 +234,8 @@ class Progress:
             if kind == _COMMAND:
                 self.commands += 1
             else:
+                if self.other_types is _NO_COUNTS:
+                    self.other_types = {}
                 self.other_types[kind] = self.other_types.get(kind, 0) + 1
 
     def late(self, term: int, index: int, index_term: int, words: tuple[EntrySignature, ...], place: Place) -> None:

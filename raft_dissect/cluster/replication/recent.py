@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+_NO_TERMS: dict[int, int] = {}
+"""Shared by all instances that have only one run, to save memory. Never written to."""
+
 
 class RecentTerms:
     """The terms of the most recently recorded log indexes. Retains between `size` and twice `size` indexes."""
@@ -10,8 +13,7 @@ class RecentTerms:
 
     def __init__(self, size: int) -> None:
         self._size = size
-        self._new: dict[int, int] = {}
-        self._old: dict[int, int] = {}
+        self._new = self._old = _NO_TERMS
         # The latest indexes usually form one run with the same term, which is stored as its two ends.
         self._first = 0
         self._last = -1
@@ -30,6 +32,10 @@ class RecentTerms:
         self._run = term
 
     def _end_run(self) -> None:
+        if self._last < self._first:
+            return
+        if self._new is _NO_TERMS:
+            self._new = {}
         new, term = self._new, self._run
         for index in range(max(self._first, self._last - self._size), self._last + 1):
             new[index] = term

@@ -186,7 +186,8 @@ class Servers:
         self.restarts = Restarts()
         self._by_id: dict[int, Server] = {}
         self._unknown: dict[str, Server] = {}
-        self._ends: dict[tuple[int, bool], Server] = {}
+        self._senders: dict[int, Server] = {}  # by stream number
+        self._receivers: dict[int, Server] = {}
         self.identified = 0
         """Incremented when a server known only by its host gets an id, so that callers can invalidate cached names."""
 
@@ -197,7 +198,8 @@ class Servers:
 
     def forget(self, before_ns: int, open_streams: Collection[int]) -> None:
         """Drop the restarts before `before_ns`, and the cached senders and receivers of closed streams."""
-        self._ends = {key: server for key, server in self._ends.items() if key[0] in open_streams}
+        self._senders = {number: server for number, server in self._senders.items() if number in open_streams}
+        self._receivers = {number: server for number, server in self._receivers.items() if number in open_streams}
         self.identities.forget(open_streams)
         self.restarts.forget(before_ns)
 
@@ -220,7 +222,7 @@ class Servers:
         return server
 
     def sender(self, stream: Stream) -> Server:
-        known = self._ends.get((stream.number, True))
+        known = self._senders.get(stream.number)
         if known is not None:
             return known
         server = self._server(
@@ -237,7 +239,7 @@ class Servers:
             self.restarts.mark_open(stream, self.sender(stream))
 
     def receiver(self, stream: Stream) -> Server:
-        known = self._ends.get((stream.number, False))
+        known = self._receivers.get(stream.number)
         if known is not None:
             return known
         server = self._server(
@@ -256,7 +258,7 @@ class Servers:
 
     def _remember(self, stream: Stream, sends: bool, server: Server) -> Server:
         if server.id is not None:
-            self._ends[stream.number, sends] = server
+            (self._senders if sends else self._receivers)[stream.number] = server
         return server
 
     def _server(self, identity: Identity, host: str) -> Server:
