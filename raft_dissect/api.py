@@ -210,17 +210,21 @@ def audit(
     off: Collection[str] = (),
     tls_keys: Path | None = None,
     via_tshark: bool = False,
+    members: Path | None = None,
 ) -> Verdicts:
     """Check the clusters in a capture against the rules of Raft and of C-Raft's protocol.
 
-    `off` lists the ids of rules to skip. Other arguments and errors are as for `messages`.
+    `off` lists the ids of rules to skip. `members` is as for `analyze`; a list may be stale, so it supports only
+    suspects. Other arguments and errors are as for `messages`.
 
     To decide pass or fail, check the result's `violations` and `messages`, not its `findings`: a healthy cluster also
     has findings, and a capture without Raft traffic has none.
     """
     from raft_dissect.checks.reading import open_for_audit, read_audit
 
-    dissection = open_for_audit(source, ports=ports, layout=layout, tls_keys=tls_keys, via_tshark=via_tshark)
+    dissection = open_for_audit(
+        source, ports=ports, layout=layout, tls_keys=tls_keys, via_tshark=via_tshark, members=_read_members(members)
+    )
     return read_audit(dissection, off)[0].verdicts
 
 
@@ -233,6 +237,7 @@ def assert_audit_passes(
     layout: str | None = None,
     tls_keys: Path | None = None,
     via_tshark: bool = False,
+    members: Path | None = None,
 ) -> Verdicts:
     """Audit a capture in a test, and return the result of `audit` if it passes.
 
@@ -245,7 +250,9 @@ def assert_audit_passes(
     from raft_dissect.checks.reading import open_for_audit, read_audit
 
     check_options(fail_on, off)
-    dissection = open_for_audit(source, ports=ports, layout=layout, tls_keys=tls_keys, via_tshark=via_tshark)
+    dissection = open_for_audit(
+        source, ports=ports, layout=layout, tls_keys=tls_keys, via_tshark=via_tshark, members=_read_members(members)
+    )
     audited, damage = read_audit(dissection, off)
     if message := failure(audited, damage, dissection, fail_on, ports):
         raise AssertionError(message)

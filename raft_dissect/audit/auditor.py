@@ -11,12 +11,15 @@ from raft_dissect.audit.group import Group, common_steady_fields, listeners, lis
 from raft_dissect.audit.hosts import BY_HOST, HostAudit
 from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge import Knowledge
+from raft_dissect.audit.knowledge.electorate import MemberLists
+from raft_dissect.audit.knowledge.pairs import MAX_PAIRS
 from raft_dissect.audit.named_judge import NamedJudge
 from raft_dissect.audit.rules.liveness import CLOCKS
 from raft_dissect.audit.step import Step
 from raft_dissect.audit.verdicts import Tally, Verdicts
 from raft_dissect.cluster.analysis import Analysis
 from raft_dissect.cluster.replication.facts import loses_messages
+from raft_dissect.util.bounded import put
 from raft_dissect.util.units import duration
 from raft_dissect.values import (
     Diagnostic,
@@ -61,12 +64,18 @@ class ClusterAudit:
     This class has the same interface as `Analysis`, and uses an `Analysis` internally to identify servers.
     """
 
-    def __init__(self, off: Collection[str] = (), on_finding: Callable[[AuditFinding], None] | None = None) -> None:
+    def __init__(
+        self,
+        off: Collection[str] = (),
+        on_finding: Callable[[AuditFinding], None] | None = None,
+        lists: MemberLists | None = None,
+    ) -> None:
         """`off` lists the ids of disabled rules. `on_finding` is called with each new finding."""
+        self._lists = lists or MemberLists()
         self.analysis = Analysis()
         self._servers = self.analysis.servers
         self._identified = 0
-        self.knowledge = Knowledge(self._servers)
+        self.knowledge = Knowledge(self._servers, self._lists)
         self.judge = NamedJudge(
             [rule for rule in RULES if rule.id not in off],
             self._found,
@@ -77,7 +86,7 @@ class ClusterAudit:
         self._begin()
         self._on_finding = on_finding
         self._hosts = HostAudit(self._servers, self.judge, lambda: self._groups, self._message)
-        self._between: dict[Stream, tuple[Coverage, Server, Server]] = {}  # open, identified connections
+        self._between: dict[Stream, tuple[Coverage, Server, Server]] = {}  # a cache of open, identified connections
         self._layouts: dict[tuple[str, Place, str], dict[int, frozenset[str]]] = {}
         self.messages = 0
 
@@ -112,6 +121,7 @@ class ClusterAudit:
     def feed(self, event: Event) -> None:
         self.analysis.feed(event)
         if isinstance(event, MemberList):
+            self._fast_path.end()  # it may name the voters
             return
         self._identify()
         if isinstance(event, Message):
@@ -230,7 +240,7 @@ class ClusterAudit:
         sender, receiver = servers.sender(stream), servers.receiver(stream)
         ends = self.knowledge.connections.get_or_create(stream, message.first, sender.id, receiver.id), sender, receiver
         if sender.id is not None and receiver.id is not None:
-            self._between[stream] = ends
+            put(self._between, stream, ends, MAX_PAIRS)
         return ends
 
     def _restart(self, step: Step) -> None:
@@ -239,7 +249,7 @@ class ClusterAudit:
             group.recreated(step)
         self.judge.forget()
         self.knowledge.connections.forget_past()
-        self.knowledge = Knowledge(self._servers, self.knowledge.connections)
+        self.knowledge = Knowledge(self._servers, self._lists, self.knowledge.connections)
         self._begin()
 
     def _begin(self) -> None:
@@ -265,6 +275,7 @@ class ClusterAudit:
         self.knowledge.holes.add(coverage, diagnostic)
         if loses_messages(diagnostic) or diagnostic.kind == "unfinished":
             connections.lost(coverage, diagnostic.place)
+            connections.is_clean = connections.is_clean and diagnostic.kind == "unfinished"
 
     def clocks_differ(self, clock: ClockDifference) -> None:
         """Report a clock offset between captures. The rules cannot see it, because it was corrected on reading."""

@@ -5,8 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.auditor import ClusterAudit, together
+from raft_dissect.audit.knowledge.electorate import MemberLists
 from raft_dissect.cluster import Clusters
 from raft_dissect.util.bounded import put
+from raft_dissect.values import MemberList
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
@@ -38,8 +40,18 @@ class AuditBuilder:
     Entry and snapshot data are compared only if the dissection was made with `digest_data`.
     """
 
-    def __init__(self, off: Collection[str] = (), told: Callable[[AuditFinding], None] | None = None) -> None:
-        """`off` lists the ids of disabled rules. `told` is called once per finding, at the end of its batch."""
+    def __init__(
+        self,
+        off: Collection[str] = (),
+        told: Callable[[AuditFinding], None] | None = None,
+        *,
+        members: MemberList | None = None,
+    ) -> None:
+        """`off` lists the ids of disabled rules. `told` is called once per finding, at the end of its batch.
+
+        `members` names the voters where the capture does not. It may be stale, so it supports only suspects.
+        """
+        self._lists = MemberLists(members)
         self._off = frozenset(off)
         self._on_finding = told
         self._found: list[tuple[ClusterAudit, AuditFinding]] = []
@@ -48,6 +60,9 @@ class AuditBuilder:
 
     def feed(self, batch: MessageBatch) -> None:
         """Audit a batch of events."""
+        for _, event in batch.others:
+            if isinstance(event, MemberList):
+                self._lists.add(event)
         self._clusters.feed_batch(batch)
         self._report()
 
@@ -87,7 +102,7 @@ class AuditBuilder:
         def found(finding: AuditFinding) -> None:
             self._found.append((audit_, finding))
 
-        audit_ = ClusterAudit(self._off, found if self._on_finding is not None else None)
+        audit_ = ClusterAudit(self._off, found if self._on_finding is not None else None, self._lists)
         return audit_
 
     def _report(self) -> None:

@@ -255,7 +255,7 @@ class FastPath:
         sent = self._knowledge.leader_terms.sent(leader, follower, step.term)
         if steady_leader is None or pair is None or sent is None or step.coverage.highest_term != step.term:
             return None
-        if max(sent.highest, pair.acked(step.term)) >= LARGEST:
+        if not sent.has_history or max(sent.highest, pair.acked(step.term)) >= LARGEST:
             return None
         max_bypass_ns = self._max_bypass_ns(step)
         if max_bypass_ns is None:

@@ -3,21 +3,52 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from functools import partial
 from typing import TYPE_CHECKING
 
-from raft_dissect.util.units import NEVER_NS
+from raft_dissect.audit.judge import Judge
+from raft_dissect.util.units import NEVER_NS, SECOND_NS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
-    from raft_dissect.audit.judge import Judge
+    from raft_dissect.audit.judge import PendingFinding
     from raft_dissect.audit.knowledge import Knowledge
-    from raft_dissect.audit.knowledge.coverage import Coverage
+    from raft_dissect.audit.knowledge.coverage import ClusterCoverage, Coverage
+    from raft_dissect.audit.rule import Rule
     from raft_dissect.audit.step import Step
+    from raft_dissect.audit.verdicts import Reason
     from raft_dissect.cluster.facts import ClusterFacts
     from raft_dissect.values import Diagnostic, Place, StreamEnd, TransportEvent
     from raft_dissect.wire.unused import UnusedKind
+
+
+_SILENCE_NS = 60 * SECOND_NS
+
+
+class _UnprovenJudge(Judge):
+    """Reports suspects whose missing message would have been the last one on its connection.
+
+    The connection may only be pausing. The finding therefore waits, and is dropped if a gap shows up meanwhile.
+    """
+
+    def __init__(self, judge: Judge, connections: ClusterCoverage) -> None:
+        super().__init__(())
+        self._judge = judge
+        self._connections = connections
+
+    def take(self, found: PendingFinding) -> None:
+        self._judge.remind(partial(self._report, found), found.place, _SILENCE_NS)
+
+    def _report(self, found: PendingFinding) -> None:
+        if self._judge.has_convicted(found.rule, found.subject.server):
+            self._judge.skip(found.rule, "capture_end")
+        elif self._connections.is_clean:
+            message = f"{found.message} No later packet confirms that the capture is complete."
+            self._judge.take(found._replace(message=message, sure=False))
+        else:
+            self._judge.skip(found.rule, "gap")
 
 
 class Group:
@@ -37,6 +68,17 @@ class Group:
 
     def begin(self) -> None:
         """Initialize the group's state."""
+
+    def lacks_evidence(self, rule: Rule, reason: Reason | None) -> bool:
+        """Return whether `reason` excuses a missing message, and count a skip if so.
+
+        Otherwise, report the finding to `self.judge_for(reason)`.
+        """
+        return self.knowledge.connections.excuses(reason) and self.judge.skips(rule, reason)
+
+    def judge_for(self, reason: Reason | None) -> Judge:
+        """Return the judge for a finding that rests on a missing message, given a reason that is no excuse."""
+        return self.judge if reason is None else _UnprovenJudge(self.judge, self.knowledge.connections)
 
     def message(self, step: Step) -> None:
         """Handle a message of any type, even a truncated one. This is called before the type-specific hook."""

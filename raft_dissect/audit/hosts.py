@@ -13,6 +13,7 @@ from raft_dissect.audit.fast_path import FastPath
 from raft_dissect.audit.group import Group, common_steady_fields, listeners
 from raft_dissect.audit.judge import GRACE_NS, Judge
 from raft_dissect.audit.knowledge import Knowledge
+from raft_dissect.audit.knowledge.electorate import MemberLists
 from raft_dissect.audit.rules import commit, leaders, log_matching, monotonicity, replication, responses
 from raft_dissect.audit.steady_streams import NONE
 from raft_dissect.audit.step import Step
@@ -207,7 +208,8 @@ class HostAudit:
         self._begin()
 
     def _begin(self) -> None:
-        self._knowledge = Knowledge(self._servers)
+        self._knowledge = Knowledge(self._servers, MemberLists())
+        self._knowledge.connections.is_clean = False  # a suspect does not rest on two inferences
         self._own = _HostJudge(self._judge, self._hosts)
         self._groups = [group(self._knowledge, self._own) for group in _GROUPS]
         self._listeners = listeners(self._groups)

@@ -184,6 +184,13 @@ class Judge:
             if self._on_finding is not None:
                 self._on_finding(finding)
 
+    def has_convicted(self, rule: Rule, server: int | None) -> bool:
+        """Whether the server has a violation of this rule."""
+        return bool(self._verdicts[rule.id, "violation"]) and any(
+            (known.rule, known.verdict, known.server) == (rule, "violation", server)
+            for known in self._findings.values()
+        )
+
     def later(self, check: Callable[[], None], place: Place, wait_ns: int = GRACE_NS) -> None:
         """Call `check` once `wait_ns` of capture time have passed since `place`, or at the end of the capture."""
         self._recorded = None

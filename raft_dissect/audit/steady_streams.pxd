@@ -19,6 +19,7 @@ cdef class Follower:
     cdef long long acknowledged
     cdef public long long response_ns
     cdef long long request_ns
+    cdef long long owed
 
     cdef responded(self, long long time_ns)
 
@@ -26,6 +27,7 @@ cdef class Follower:
 cdef class SteadyLeader:
     cdef public object leadership
     cdef public object configurations
+    cdef public object electorate
     cdef public ClusterLog log
     cdef public unsigned long long leader
     cdef public long long term

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from raft_dissect.audit.knowledge import Knowledge
     from raft_dissect.audit.knowledge.configurations import Configurations
     from raft_dissect.audit.knowledge.coverage import Coverage
+    from raft_dissect.audit.knowledge.electorate import Electorate
     from raft_dissect.audit.knowledge.leader_terms import LeaderTerm, SentState
     from raft_dissect.audit.knowledge.log import ClusterLog
     from raft_dissect.audit.knowledge.pairs import Pair
@@ -65,6 +66,8 @@ class Follower:
         """The time of the follower's last response."""
         self.request_ns = -1
         """The time of the first request since the follower's last response; -1 if there is none."""
+        self.owed = 0
+        """The number of requests that can still get a response."""
 
     def responded(self, time_ns: int) -> None:
         """Record a response."""
@@ -76,10 +79,13 @@ class SteadyLeader:
     """A leader's state in its term, including bypassed messages."""
 
     def __init__(self, leadership: LeaderTerm, knowledge: Knowledge) -> None:
-        voters = knowledge.configurations.voters(leadership.end)
+        found = knowledge.electorate.voters(leadership.end, leadership.last.time_ns)
+        voters = frozenset[int]() if found is None else found.ids
+        self.known = found is not None and found.basis == "configuration"
         self.leadership = leadership
         self.log: ClusterLog = knowledge.log
         self.configurations: Configurations = knowledge.configurations
+        self.electorate: Electorate = knowledge.electorate
         self.leader = leadership.leader
         self.term = leadership.term
         self.end = -1
@@ -93,9 +99,12 @@ class SteadyLeader:
         self.durable = knowledge.durable
         self._timers = knowledge.timers
         self._followers: dict[int, Follower] = {}
-        self._voters = [self.follower(voter) for voter in voters if voter != leadership.leader]
+        counted = voters if self.known else voters.union(leadership.sent)
+        self._voters = [self.follower(voter) for voter in counted if voter != leadership.leader]
         self.needed = majority(len(voters)) - (leadership.leader in voters)
-        self.known = bool(voters)
+        """The number of acknowledgements that a commit needs; 0 if that cannot be checked."""
+        if not voters or (not self.known and len(voters.difference(leadership.sent)) >= majority(len(voters))):
+            self.needed = 0
         self._quorum_until_ns = -1
         """Until this time, a majority has certainly responded within an election timeout."""
 
@@ -156,7 +165,7 @@ class SteadyLeader:
         """Whether a majority has acknowledged `index`, an entry of this term. True if the voters are unknown."""
         if self.committed + 1 < self.own:
             return False
-        if not self.known:
+        if self.needed <= 0:
             return True
         count = 0
         for follower in self._voters:
@@ -255,6 +264,7 @@ class SteadyAppends(SteadyStream):
         self.trailer = self.padding = 0
         """The unused bytes of the pending row: its header's last word, and the padding after its entry type."""
         self.follower.sent = max(self.ends, self.follower.sent, sent.highest)
+        self.follower.owed = sent.requests - sent.responses
         if self.follower.request_ns < 0:
             self.follower.request_ns = self.evaluated_ns
         self.idle = intervals.idle
@@ -284,6 +294,7 @@ class SteadyAppends(SteadyStream):
         self.commit = batch.word3[row]
         if self.commit > steady_leader.commit:
             steady_leader.commits(batch, row, self.commit)
+        self.follower.owed += 1
         if index > self.follower.sent:
             self.follower.sent = index
         if self.follower.request_ns < 0:
@@ -387,6 +398,7 @@ class SteadyAppends(SteadyStream):
         commit, previous, entries = batch.word3[row], batch.word1[row], batch.word4[row]
         ends = previous + entries
         coverage.appended_ns = place.time_ns
+        sent.requests += self.bypassed
         if self.raised_row >= 0:
             raised = batch.place(self.raised_row)
             coverage.commit.rise(self.term, commit, raised)
@@ -406,6 +418,7 @@ class SteadyAppends(SteadyStream):
             if ends > leadership.end:
                 leadership.terms.put_run(leadership.end + 1, ends, self.term)
                 self.steady_leader.configurations.bypassed(leadership.end, ends, self.term)
+                self.steady_leader.electorate.bypassed(leadership.end, ends)
                 leadership.end, leadership.end_place = ends, ended
         self.ended_row = self.raised_row = -1
 
@@ -427,6 +440,7 @@ class SteadyResults(SteadyStream):
         """The last bypassed row that raised the acknowledged index."""
         self.follower.acknowledged = max(self.last, pair.acked(steady_leader.term))
         self.follower.responded(self.evaluated_ns)
+        self.follower.owed = sent.requests - sent.responses
 
     def consume(self, batch: MessageBatch, row: int) -> bool:
         time_ns = batch.times[row]
@@ -434,7 +448,7 @@ class SteadyResults(SteadyStream):
             return False
         last = batch.word2[row]
         most = self.follower.sent
-        if most < 0 or last < self.last or last > most:
+        if most < 0 or last < self.last or last > most or self.follower.owed <= 0:
             return False
         kind = int(last > self.last)
         if not self.kinds >> kind & 1:
@@ -445,6 +459,7 @@ class SteadyResults(SteadyStream):
         self.last = last
         self.follower.acknowledged = last
         self.follower.responded(time_ns)
+        self.follower.owed -= 1
         self.next(row, kind, time_ns)
         return True
 
@@ -452,6 +467,7 @@ class SteadyResults(SteadyStream):
         coverage, sent, last = self.coverage, self.sent, batch.word2[row]
         risen = place if self.risen_row < 0 else batch.place(self.risen_row)
         coverage.matched.rise(self.term, last, risen)
+        sent.responses += self.bypassed
         self.pair.accepts(self.term, last, risen)
         if self.risen_row >= 0:
             self.steady_leader.durable.bypassed(self.step, last, risen)

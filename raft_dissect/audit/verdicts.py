@@ -31,6 +31,7 @@ Reason = Literal[
     "not_hashed",
     "ambiguous",
     "same_id",
+    "earlier_history",
 ]
 """Why a check was skipped."""
 
@@ -39,7 +40,7 @@ REASONS: dict[Reason, str] = {
     "begun_midway": "the capture started mid-connection; start it before the servers connect",
     "cut_short": "the snaplen truncated the fields; capture whole packets (tcpdump -s 0)",
     "unknown_server": "the sender or receiver is unknown; capture the connection's handshake",
-    "unknown_voters": "the voters are unknown; capture an election or a membership change",
+    "unknown_voters": "the voters are unknown; pass --members, or capture an election on the winner",
     "other_direction": "a connection is missing from the capture; capture on the leader or on all servers",
     "capture_end": "the capture or the connection ended too early; capture a few seconds more",
     "forgotten": "the state was discarded to save memory; audit a shorter capture",
@@ -48,6 +49,7 @@ REASONS: dict[Reason, str] = {
     "not_hashed": "the entry data was not hashed; run `raft-dissect audit`, which hashes it",
     "same_id": "two hosts use the same server id; stop the copy, and keep its data",
     "ambiguous": "a vote response cannot be matched to its request; releases before v0.11.3 have no pre-vote flag",
+    "earlier_history": "the election or the entries to compare with predate the capture; start it earlier",
 }
 """The meaning of each reason, and how to get a capture that avoids it."""
 

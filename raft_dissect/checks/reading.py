@@ -38,7 +38,7 @@ def read_audit(dissection: Dissection, off: Collection[str]) -> tuple[Audited, s
     from raft_dissect.audit.builder import AuditBuilder  # imported lazily: `health` needs no rules
     from raft_dissect.report.audit.words import Audited
 
-    builder = AuditBuilder(off)
+    builder = AuditBuilder(off, members=dissection.members)
     damage = read_all(dissection, builder.feed)
     seen = dissection.statistics
     return Audited(builder.verdicts(dissection), dissection.files, seen.packets, seen.first_ns, seen.last_ns), damage

@@ -73,7 +73,7 @@ def run(options: argparse.Namespace) -> int:
         usage("audit needs a FILE; only --rules and --explain RULE work without one")
     off = _rules_off(options)
     outputs = _audit_outputs(options)
-    load_members(options)
+    members = load_members(options)
     run = Run(options, digest_data=True, analyzes=True)
     printer = _AuditPrinter(options, run, printed=all(path is not None for path in _audit_paths(options)))
 
@@ -81,7 +81,7 @@ def run(options: argparse.Namespace) -> int:
         run.names.learn_from(builder.present())
         printer.print_finding(finding)
 
-    builder = AuditBuilder(off, print_now if options.follow else None)
+    builder = AuditBuilder(off, print_now if options.follow else None, members=members)
     with _state_trace(options, run) as trace:
         for batch in run.batches():
             builder.feed(batch)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from raft_dissect.checks import executors, rows
 from raft_dissect.commands.exits import DAMAGED, FAILED, FINE, HEALTH, INTERNAL_ERROR, MISSING, ignore_broken_pipe
+from raft_dissect.commands.members import load_members
 from raft_dissect.commands.run import screen
 from raft_dissect.report.server_ids import with_id_strings
 from raft_dissect.report.tabular.schema import Table, row_of
@@ -45,7 +46,8 @@ def audit_each(options: argparse.Namespace, off: Collection[str]) -> int:
             return _PROBLEMS[checked.problem.kind]
         return FAILED if checked.fails or (options.require_raft and not checked.values["messages"]) else FINE
 
-    check = partial(rows.audit_row, reading=_reading(options), off=off, fail_on=options.fail_on)
+    reading = {**_reading(options), "members": load_members(options)}
+    check = partial(rows.audit_row, reading=reading, off=off, fail_on=options.fail_on)
     records = _records(options, check, rows.AUDIT, exit_code)
     records.sort(key=lambda row: (*_rank(row, "result", _RESULTS), -(row["violations"] or 0), row["capture"]))
     _print(options, records, rows.AUDIT, list(rows.AUDIT))
@@ -54,7 +56,6 @@ def audit_each(options: argparse.Namespace, off: Collection[str]) -> int:
 
 def health_each(options: argparse.Namespace) -> int:
     """Check the health of each capture, and return the worst exit code."""
-    from raft_dissect.commands.members import load_members
 
     def exit_code(checked: Checked) -> int:
         return HEALTH[checked.values["state"]] if checked.problem is None else _PROBLEMS[checked.problem.kind]

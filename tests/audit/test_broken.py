@@ -11,7 +11,7 @@ import pytest
 
 from raft_dissect.api import audit
 from tests.support.captures import BROKEN
-from tests.support.drive.audits import Brief, brief
+from tests.support.drive.audits import Brief, accusations, brief
 
 
 class Fault(NamedTuple):
@@ -44,15 +44,34 @@ FAULTS = (
 @pytest.mark.parametrize("fault", FAULTS, ids=[fault.capture for fault in FAULTS])
 def test_a_broken_cluster_is_reported(fault: Fault) -> None:
     found = [brief(finding) for finding in audit(BROKEN / f"{fault.capture}.pcap.xz").findings]
-    accusations = [finding for finding in found if finding.verdict != "observation"]
+    errors = [finding for finding in found if finding.verdict != "observation"]
     severity = "error" if fault.verdict != "observation" else "warning"
     expected = Brief(fault.rule, fault.verdict, severity, fault.frame)
     if severity == "error":
-        assert accusations[0] == expected
+        assert errors[0] == expected
     else:
         assert expected in found
-        assert accusations == []
+        assert errors == []
 
 
 def test_every_broken_capture_has_an_expectation() -> None:
     assert sorted(f"{fault.capture}.pcap.xz" for fault in FAULTS) == sorted(path.name for path in BROKEN.glob("*.xz"))
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        Fault("ack-beyond-sent", "REPL-05", "suspect", 2055),
+        Fault("candidate-inconsistent", "EL-05", "violation", 841),
+        Fault("commit-without-majority", "CM-02", "suspect", 1697),
+        Fault("disrupt-without-timeout-now", "EL-08", "violation", 3410),
+        Fault("leader-without-majority", "EL-11", "suspect", 37),
+        Fault("result-without-request", "REPL-11", "suspect", 5082),
+    ],
+    ids=lambda fault: fault.capture,
+)
+def test_a_fault_at_the_end_of_a_capture_is_reported(fault: Fault) -> None:
+    """The suspects could be explained by packets that were lost at the end, or by voters outside the capture."""
+    found = accusations(audit(BROKEN / "simulated" / f"{fault.capture}.pcap.xz"))
+    assert Brief(fault.rule, fault.verdict, "error", fault.frame) in found
+    assert {accusation.frame for accusation in found} == {fault.frame}

@@ -30,7 +30,7 @@ at 1101ms..4901ms every 100ms  2,3 -> 1  AppendEntriesResult term=1 last=5
         "cowsql-0.22.1",
     )
     # Leader 1's election is not in the capture, so its earlier requests are unknown.
-    assert skipped(packets, "CM-01") >= {"begun_midway"}
+    assert skipped(packets, "CM-01") >= {"earlier_history"}
     assert not errors_at(packets)
     elected = after_start(
         """

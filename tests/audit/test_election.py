@@ -21,7 +21,7 @@ PRE_VOTE = "s7-canon-0.18.1-pv.pcap"
 DQLITE = "dq7-dqlite-1.18.6.pcap"
 LOOPBACK = "lo-cowsql-0.22.1.pcap"
 STALL = "s7-stall-canon-0.18.1.pcap"
-ELECTION = [f"EL-{number:02}" for number in range(1, 14)]
+ELECTION = [f"EL-{number:02}" for number in range(1, 16)]
 
 
 def three(release: str, text: str, *rules: str) -> list[AuditFinding]:
@@ -135,11 +135,13 @@ COMMITTED = """
 """
 
 
-def test_a_voter_can_lose_only_uncommitted_entries() -> None:
-    """Server 2 has entry 6 when it votes for server 3. If it was not committed, another leader may have removed it."""
+def test_a_voter_can_lose_only_uncommitted_entries_to_another_leader() -> None:
+    """Server 2 has entry 6 of term 1 when it votes for server 3. Only a leader of term 2 can have removed it."""
     finding = only(three("canonical-0.18.1", COMMITTED.format(commit=6), "EL-04"))
     assert (finding.server, finding.peer, finding.log_index) == (2, 3, 6)
-    assert not three("canonical-0.18.1", COMMITTED.format(commit=5), "EL-04")
+    uncommitted = COMMITTED.format(commit=5)
+    assert only(three("canonical-0.18.1", uncommitted, "EL-04")).verdict == "violation"
+    assert only(three("canonical-0.18.1", uncommitted.replace("term=2", "term=3"), "EL-04")).verdict == "suspect"
 
 
 def test_a_vote_before_receiving_the_entry_is_valid() -> None:
@@ -160,7 +162,7 @@ def test_inconsistent_vote_requests_are_reported() -> None:
         at 2300ms 2 -> 3 RequestVote term=2 last=4/1
     """
     finding = only(three("canonical-0.18.1", text, "EL-05"))
-    assert (finding.severity, finding.server, finding.peer) == ("warning", 2, 3)
+    assert (finding.verdict, finding.server, finding.peer) == ("violation", 2, 3)
 
 
 def test_an_unrequested_vote_is_reported() -> None:
@@ -168,9 +170,8 @@ def test_an_unrequested_vote_is_reported() -> None:
         at 2300ms 2 -> 3 RequestVote term=2 last=5/1
         at 2301ms 3 -> 2 RequestVoteResult term=4 granted
     """
-    assert not three(
-        "canonical-0.18.1", text, "EL-06"
-    )  # the request may have been the last packet, and lost from the capture
+    # The request may have been the last packet, and lost from the capture.
+    assert only(three("canonical-0.18.1", text, "EL-06")).verdict == "suspect"
     finding = only(three("canonical-0.18.1", f"{text}\nat 2310ms 2 -> 3 AppendEntries term=2 prev=5/1", "EL-06"))
     assert (finding.verdict, finding.server, finding.peer, finding.term) == ("violation", 3, 2, 4)
 
@@ -217,7 +218,7 @@ REAL_ROUND = """
 
 def test_real_votes_require_a_pre_vote_majority() -> None:
     finding = only(three("canonical-0.18.1", REAL_ROUND.format(answer="refused"), "EL-07"))
-    assert (finding.severity, finding.server, finding.term) == ("warning", 2, 2)
+    assert (finding.severity, finding.server, finding.term) == ("error", 2, 2)
     assert "1 of 3 voters" in finding.message
     assert not three("canonical-0.18.1", REAL_ROUND.format(answer="granted"), "EL-07")
 
@@ -333,9 +334,11 @@ at {at + 4}ms  close 1 -> 3
         for at in range(4000, 5000, 100)
     )
     assert not three("canonical-0.18.1", rounds, "EL-14")
-    again = (
-        "at 5000ms  1 -> 3  RequestVoteResult term=1 refused\nat 9000ms  1,3 -> 3,1  AppendEntriesResult term=1 last=5"
-    )
+    again = """
+at 5000ms..8000ms every 1s  1,3 -> 3,1  AppendEntriesResult term=1 last=0
+at 8500ms  1 -> 3  RequestVoteResult term=1 refused
+at 9000ms  1,3 -> 3,1  AppendEntriesResult term=1 last=0
+"""
     finding = only(three("canonical-0.18.1", rounds + again, "EL-14"))
     assert "11 RequestVoteResult messages to server 3, but was sent only 10 requests" in finding.message
 

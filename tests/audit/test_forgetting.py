@@ -73,7 +73,7 @@ def test_uncaptured_requests_show_only_when_the_sender_continues() -> None:
     for request in lost.all("RequestVote", sender=3, term=2):
         request.captured = False
     assert not findings(lost.packets(), "EL-06")
-    assert skipped(lost.packets(), "EL-06") == {"capture_end"}
+    assert skipped(lost.packets(), "EL-06") == {"gap"}
 
 
 def test_kernel_drops_affect_every_connection() -> None:
@@ -133,7 +133,7 @@ at 1502ms  3 -> 2    RequestVoteResult term=2 granted
 """
         + "".join(
             f"""
-at {1000 * term}ms  3 -> 1  RequestVote term={term} last=5/1
+at {1000 * term}ms  3 -> 1,2  RequestVote term={term} last=5/1
 at {1000 * term + 2}ms  1 -> 3  RequestVoteResult term={term} granted
 """
             for term in later

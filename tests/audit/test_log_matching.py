@@ -115,8 +115,8 @@ at 3704ms  2 -> 3  AppendEntries term=3 prev=5/2 commit=5
 
 def test_a_committed_entry_is_replaced() -> None:
     scenario = load("overwritten-log")
-    (expected,) = scenario.expectations
-    finding = one(scenario.packets, "LM-04")
+    expected = scenario.expectations[0]
+    (finding,) = findings(scenario.packets, "LM-04")
     assert (finding.verdict, finding.server, finding.term, finding.place.frame) == (
         "violation", expected.server, expected.term, expected.frame
     )  # fmt: skip

@@ -81,13 +81,13 @@ def test_a_change_after_uncaptured_entries_is_not_checked() -> None:
         "at 10ms 1 -> 2,3 AppendEntries term=2 prev=8/2 commit=8 entries=change(1 voter)\n"
     )
     assert not found.convicting
-    assert found.tally("MEM-02").not_evaluated == {"begun_midway": 4}
+    assert found.tally("MEM-02").not_evaluated == {"earlier_history": 4}
 
 
 def test_a_recovery_configuration_has_no_predecessor() -> None:
     found = audited(THREE + changed("1 voter"))
     assert not found.convicting
-    assert found.tally("MEM-02").not_evaluated == {"begun_midway": 2}
+    assert found.tally("MEM-02").not_evaluated == {"earlier_history": 2}
 
 
 def test_a_server_that_is_added_as_a_voter_is_a_warning() -> None:

@@ -49,7 +49,8 @@ def test_a_candidate_must_still_have_the_committed_entries_that_it_acknowledged(
     """
     (finding,) = three(text.replace("{commit}", "6"), "MON-04")
     assert (finding.verdict, finding.server, finding.log_index) == ("violation", 2, 6)
-    assert not three(text.replace("{commit}", "5"), "MON-04")  # another leader may have removed the entry
+    (finding,) = three(text.replace("{commit}", "5").replace("term=2", "term=3"), "MON-04")
+    assert finding.verdict == "suspect"  # an unseen leader of term 2 may have removed the entry
 
 
 SHRINKS = """

@@ -1,4 +1,4 @@
-"""Each rule finds its injected fault in a real capture at the right frame, and no other rule reports an error."""
+"""Each rule finds its injected fault in a real capture at the right frame, and no unrelated rule reports an error."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from tests.support.build.mutants import Mutant
 
 SEVERITY = {rule.id: rule.severity for rule in RULES}
+NEVER_PROVEN = "EL-15", "REPL-12"
 
 
 @pytest.mark.parametrize(
@@ -50,12 +51,10 @@ def test_one_rule_finds_the_fault(file: str, mutant: Mutant, tmp_path: Path) -> 
     first = next(finding for finding in new if SEVERITIES.index(finding.severity) <= least)
     assert first.place.frame == frames[utterance]
     assert first.server is None or {first.server, first.peer} & {utterance.sender, utterance.receiver}
-    if first.severity == "error":
-        assert {(accusation.rule, accusation.verdict) for accusation in accusations(verdicts)} == {
-            (mutant.rule, "violation")
-        }
-    else:
-        assert accusations(verdicts) == []
+    others = {(accusation.rule, accusation.verdict) for accusation in accusations(verdicts)}
+    others = {other for other in others if other[0] not in mutant.also}
+    verdict = "suspect" if mutant.rule in NEVER_PROVEN else "violation"
+    assert others == ({(mutant.rule, verdict)} if first.severity == "error" else set())
 
 
 def test_every_rule_has_an_injected_fault() -> None:

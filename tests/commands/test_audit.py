@@ -74,10 +74,10 @@ def test_the_root_cause_is_listed_above_its_consequences() -> None:
     assert re.match(r" - EL-12 \(violation\): .* frame 956 - LM-04 \(violation\): ", followed)
 
 
-def test_leaked_memory_is_reported_last() -> None:
+def test_leaked_memory_is_reported_before_the_measurements() -> None:
     done = run("audit", "s1-canon-0.18.1.pcap")
     assert "Findings" not in done.lines
-    assert done.lines.index("Unused bytes") > done.lines.index("Measurements")
+    assert done.lines.index("Unused bytes") < done.lines.index("Measurements")
 
 
 def test_every_rule_names_its_fault() -> None:
@@ -100,14 +100,15 @@ def test_a_rule_is_explained_with_the_harm_that_it_prevents() -> None:
     assert "impact Writes are confirmed to clients but lost" in words(run("audit", "--explain", "CM-02"))
 
 
-def test_a_clean_audit_ends_with_one_line_that_counts_the_checks() -> None:
+def test_a_clean_audit_counts_the_checks_and_names_what_a_follower_cannot_show() -> None:
     done = run("audit", HEALTHY)
     messages = sum("message" in record for record in run("messages", "--json", HEALTHY).records)
     assert (done.code, done.err) == (0, "")
     assert "Findings" not in done.lines
-    assert re.fullmatch(
-        rf"Nothing found\. Evaluated \d+ of {len(RULES)} rules on {messages:,} messages \([\d,]+ checks\)\.",
-        done.lines[-1],
+    assert re.search(
+        rf"Nothing found\. Evaluated \d+ of {len(RULES)} rules on {messages:,} messages \([\d,]+ checks\)\. "
+        r"Not checked: election safety \(EL-11\) and commit by majority \(CM-02\), because the voters are unknown",
+        words(done),
     )
 
 
@@ -353,7 +354,7 @@ def test_output_files_are_written_in_addition_to_the_text(tmp_path: Path) -> Non
 
 def test_findings_are_printed_as_soon_as_they_are_detected(tmp_path: Path) -> None:
     """The capture continues long after the finding, which is printed while the file is still being followed."""
-    script = falling_term().at(60_000).result(2, 1, 4, 2)
+    script = falling_term().at(60_000).result(2, 1, 4, 0)
     whole = Path(write(script, tmp_path)).read_bytes()
     path = tmp_path / "growing.pcap"
     path.write_bytes(whole)

@@ -8,11 +8,12 @@ second instance of `Knowledge`.
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.knowledge.configurations import Configurations
 from raft_dissect.audit.knowledge.coverage import ClusterCoverage
 from raft_dissect.audit.knowledge.durable import Durable
+from raft_dissect.audit.knowledge.electorate import Electorate
 from raft_dissect.audit.knowledge.holes import Holes
 from raft_dissect.audit.knowledge.leader_terms import LeaderTerms
 from raft_dissect.audit.knowledge.log import LARGEST, ClusterLog, LogEntry
@@ -26,7 +27,9 @@ from raft_dissect.audit.knowledge.votes import Votes
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from raft_dissect.audit.knowledge.leader_terms import LeaderTerm
+    from raft_dissect.audit.knowledge.coverage import Coverage
+    from raft_dissect.audit.knowledge.electorate import MemberLists
+    from raft_dissect.audit.knowledge.leader_terms import LeaderTerm, SentState
     from raft_dissect.audit.step import Step
     from raft_dissect.cluster.servers.registry import Servers
     from raft_dissect.values import Place
@@ -44,10 +47,20 @@ _MAX_LATE = 16
 """Maximum number of messages queued for an unidentified receiver, as is common early in a connection."""
 
 
+class Floor(NamedTuple):
+    """An entry that a server must have, or else a more recent one."""
+
+    position: tuple[int, int]
+    """(term, index)."""
+    place: Place
+    """The server's acknowledgement."""
+    sure: bool
+
+
 class Knowledge:
     """The facts established by all messages so far. The rules check each message before it is added."""
 
-    def __init__(self, servers: Servers, connections: ClusterCoverage | None = None) -> None:
+    def __init__(self, servers: Servers, lists: MemberLists, connections: ClusterCoverage | None = None) -> None:
         """Pass `connections` to keep existing connections when the rest of the model is reset."""
         self.connections = ClusterCoverage() if connections is None else connections
         self.holes = Holes()
@@ -57,12 +70,15 @@ class Knowledge:
         self.pairs = Pairs()
         self.log = ClusterLog()
         self.configurations = Configurations()
+        self.electorate = Electorate(self.configurations, self.log, servers, lists)
         self.snapshots = Snapshots()
         self.timers = Timers()
         self.votes = Votes(self.connections, self.order)
         self.log_ends = LogEnds(self.leader_terms, self.pairs, self.votes, self.order)
         self.durable = Durable(self.log)
         self.restarts = servers.restarts
+        self.from_bootstrap: bool | None = None
+        """Whether the first message is from the start of the cluster, so that no older one can follow."""
         self._late: deque[Step] = deque()
 
     def shows_recreation(self, step: Step) -> bool:
@@ -98,6 +114,39 @@ class Knowledge:
             known = self.log.term(index)
         return voters if known == term else frozenset()
 
+    def least_last(self, server: int, term: int, pre_vote: bool, coverage: Coverage, place: Place) -> Floor | None:
+        """Return the last entry that a server acknowledged before its vote request or response for `term`.
+
+        A real vote follows everything of lower terms. A pre-vote is sent within the previous term, so only the packet
+        order relates it to that term's acknowledgements. Return None if no such entry is known, or if a later leader
+        may have replaced it.
+        """
+        previous = self.leader_terms.previous(server, term)
+        acknowledged = None if previous is None else self.durable.acknowledged(server, previous[0].term)
+        if previous is None or acknowledged is None:
+            return None
+        winner = self.leader_terms.first(term)
+        if winner is not None and server in winner.sent and winner.sent[server].first < place:
+            return None
+        leadership, index = previous[0], acknowledged.log_index
+        entry_term, is_adjacent = leadership.terms.get(index), leadership.term == term - 1
+        sure = acknowledged.sure and is_adjacent and not pre_vote
+        if entry_term is None or not (sure or self.connections.is_clean):
+            return None
+        if pre_vote and is_adjacent and not self._follows_timeout(previous, coverage, place):
+            return None
+        return Floor((entry_term, index), acknowledged.place, sure)
+
+    def _follows_timeout(self, previous: tuple[LeaderTerm, SentState], coverage: Coverage, place: Place) -> bool:
+        """Whether a pre-vote message was sent after its sender's last response to a leader, and not just delayed."""
+        leadership, sent = previous
+        pace_ns = self.timers.pace_ns(leadership.leader)
+        if pace_ns is None or sent.last_response is None or coverage.resent is not None or not self.order.is_exact():
+            return False
+        is_only = len(self.connections.between(coverage.sender or 0, coverage.receiver or 0)) <= 1
+        is_prompt = coverage.first <= sent.last_response or (coverage.from_start and is_only)
+        return is_prompt and place.time_ns - sent.last_response.time_ns > 3 * pace_ns
+
     def recall(self, step: Step) -> None:
         """Attach what is known about the sender to `step`, before the rules check it."""
         if step.type not in _VOTES:
@@ -110,6 +159,8 @@ class Knowledge:
     def learn(self, step: Step) -> None:
         type_, sender, term = step.type, step.sender, step.term
         is_vote = type_ in _VOTES
+        if self.from_bootstrap is None:
+            self.from_bootstrap = _is_at_bootstrap(step)
         if type_ == table.APPEND_ENTRIES:
             self._before_coverage(step)
         if type_ == table.APPEND_ENTRIES_RESULT or (term is not None and term < step.coverage.highest_term):
@@ -131,8 +182,11 @@ class Knowledge:
             self.terms.seen(server, term, step.place)
         if not is_vote:
             self._of_leaders(step, server, term)
-        elif step.real and step.type == table.REQUEST_VOTE:
-            self.terms.add_candidacy(server, term)
+        elif step.type == table.REQUEST_VOTE:
+            if step.real:
+                self.terms.add_candidacy(server, term)
+            if step.vote_request is not None and not step.idle:
+                self.electorate.request(step.vote_request)
         if self.snapshots.any or step.type == table.INSTALL_SNAPSHOT:
             self.snapshots.message(step)
 
@@ -146,9 +200,10 @@ class Knowledge:
         """Process the messages that leaders send, and the responses to those messages."""
         self.leader_terms.message(step)
         if step.type == table.APPEND_ENTRIES:
-            if term > self.configurations.elected_term:
-                self._record_election(server, term)
+            if step.sent is None:
+                self._record_election(step, server, term)
             if step.entries:
+                self.electorate.entries(step)
                 self.configurations.entries(step)
             if step.whole:
                 self._entries(step, server, term)
@@ -165,10 +220,14 @@ class Knowledge:
             forgotten = self._late.popleft()
             self.connections.mark_missed(forgotten.coverage, forgotten.place)
 
-    def _record_election(self, leader: int, term: int) -> None:
+    def _record_election(self, step: Step, leader: int, term: int) -> None:
+        """Learn the voters from a leader's election, unless the capture has only some delayed requests of it."""
         round_ = self.votes.round(leader, term)
-        if round_ is not None and round_.last is not None:
-            self.configurations.elected(leader, term, round_.last[1])
+        is_timely = round_ is not None and any(
+            request.coverage.from_start or self.votes.grants(leader, request.voter or 0, term)
+            for request in round_.requests.values()
+        )
+        self.electorate.first_append(step, round_ if is_timely else None)
 
     def _learn_late(self) -> None:
         """Process queued messages whose receiver has since been identified."""
@@ -217,3 +276,12 @@ class Knowledge:
     def _commit_run(self, leadership: LeaderTerm, first: int, last: int, term: int, place: Place) -> None:
         if last < LARGEST and term < LARGEST and leadership.term < LARGEST:
             self.log.commit_run(first, last, term, leadership.leader, leadership.term, place)
+
+
+def _is_at_bootstrap(step: Step) -> bool:
+    """Whether a message belongs to the first election, or to the first entries of a sole voter."""
+    if step.type == table.REQUEST_VOTE:
+        is_first = step.term == 2 and step.fields.get("last_log_index") == 1
+    else:
+        is_first = step.term == 1 and step.ends is not None and step.ends <= _SHORT_LOG
+    return is_first and step.coverage.from_start

@@ -5,7 +5,6 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect import wire
 from raft_dissect.cluster.replication.commits import Voters
 from raft_dissect.util.bounded import put
 from raft_dissect.wire import table
@@ -13,6 +12,7 @@ from raft_dissect.wire import table
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from raft_dissect import wire
     from raft_dissect.audit.step import Step
     from raft_dissect.values import Place
 
@@ -50,9 +50,6 @@ class Configurations:
         self._seen: dict[tuple[int, int | None, tuple[wire.ConfigurationServer, ...]], Configuration] = {}
         self._entries: dict[tuple[int, int], Configuration] = {}  # by index and term
         self._voters = Voters()
-        self._since = Voters()  # covers the log since the last election; initially the leader is the sole voter
-        self.elected_term = -1
-        """The term of the last election passed to `elected`."""
         self.latest: Configuration | None = None
         """The known configuration with the highest index."""
 
@@ -69,22 +66,18 @@ class Configurations:
 
     def bypassed(self, index: int, end: int, term: int) -> None:
         """Record entries `index` + 1 to `end`, which took the fast path and so contain no membership change."""
-        for voters in (self._voters, self._since):
-            voters.entries(index, ((term, table.COMMAND, 0),) * (end - index))
+        self._voters.entries(index, ((term, table.COMMAND, 0),) * (end - index))
 
     def entries(self, step: Step) -> None:
         """Learn from the entries of AppendEntries."""
         index = step.fields["prev_log_index"]
         self._voters.entries(index, step.entries)
-        self._since.entries(index, step.entries)
         for number in sorted(step.message.changes):
             servers, term = step.message.change(number), step.entries[number].term
             if servers is None:
-                self._since = Voters()
                 continue
             at = index + 1 + number
-            for voters in (self._voters, self._since):
-                voters.change(at, term, index + len(step.entries), servers)
+            self._voters.change(at, term, index + len(step.entries), servers)
             self._add(Configuration(at, term, servers, step.sender, step.term, step.place, False))
 
     def _add(self, configuration: Configuration) -> None:
@@ -99,16 +92,6 @@ class Configurations:
     def voters(self, end: int) -> frozenset[int]:
         """Return the voters of a leader whose log ends at index `end`; empty if unknown."""
         return self._voters.at(end)
-
-    def elected(self, leader: int, term: int, last: int) -> None:
-        """Record that a leader won `term` with a log that ended at index `last`."""
-        if term > self.elected_term:
-            self.elected_term, self._since = term, Voters()
-            self._since.snapshot(last, last, (wire.ConfigurationServer(leader, "", table.VOTER),))
-
-    def unchanged(self, leader: int, term: int, end: int) -> bool:
-        """Whether all entries that the leader appended up to `end` are known, and none is a membership change."""
-        return self.elected_term == term and self._since.at(end) == {leader}
 
     def entry(self, index: int, term: int) -> Configuration | None:
         return self._entries.get((index, term))

@@ -21,6 +21,8 @@ _MAX_OVER = 64
 """Maximum number of closed connections to retain for each sender-receiver pair."""
 _MAX_UNKNOWN = 4096
 """Maximum number of connections to retain whose sender or receiver is unidentified."""
+MAX_REQUESTS = 512
+"""Maximum number of vote requests to retain per connection. Later responses cannot be matched by position."""
 _BEFORE_ALL_NS = -(2**63)
 _SYNCHRONOUS = 2
 """The number of consecutive messages after which the message boundaries are trusted."""
@@ -51,6 +53,8 @@ class Coverage:
         "ends",
         "first",
         "first_term",
+        "flagged_pre_votes",
+        "flagged_votes",
         "framed",
         "from_start",
         "highest_place",
@@ -113,6 +117,8 @@ class Coverage:
         """The vote requests in order, with None for each one that is truncated or has an unknown sender."""
         self.voted = 0
         """The number of vote responses."""
+        self.flagged_votes = self.flagged_pre_votes = 0
+        """The number of vote responses whose pre-vote flag is clear, and set. Old releases have no flag."""
         self.end: Place | None = None
         self.reason: StreamEnd | None = None
 
@@ -120,6 +126,19 @@ class Coverage:
     def is_framed(self) -> bool:
         """Whether the boundary of the last message was already trusted."""
         return self.framed > _SYNCHRONOUS
+
+    @property
+    def forgets_requests(self) -> bool:
+        """Whether `vote_requests` lacks the later requests."""
+        return len(self.vote_requests) > MAX_REQUESTS
+
+    def count_vote(self, pre_vote: int | None) -> None:
+        """Count a vote response with this pre-vote flag."""
+        self.voted += 1
+        if pre_vote:
+            self.flagged_pre_votes += 1
+        elif pre_vote is not None:
+            self.flagged_votes += 1
 
     def record_term(self, term: int, place: Place) -> None:
         """Record the term of the latest message, which must not be a pre-vote."""
@@ -151,6 +170,9 @@ class ClusterCoverage:
         """Incremented whenever the set of connections between two servers changes."""
         self.unordered_ns = 0
         """The largest backward step of timestamps within one connection."""
+        self.is_clean = True
+        """Whether the messages come from one file, in order, and without any sign that packets are missing."""
+        self._file: int | None = None
 
     def get_or_create(self, stream: Stream, place: Place, sender: int | None, receiver: int | None) -> Coverage:
         """Get or create the coverage of a stream, and update its sender and receiver."""
@@ -221,9 +243,13 @@ class ClusterCoverage:
             coverage.next_offset = offset + table.PREAMBLE_LENGTH + message.preamble.header_length + size
         else:
             self._begins_elsewhere(coverage, step)
+        if place.file != self._file:
+            self.is_clean = self.is_clean and self._file is None
+            self._file = place.file
         if place >= coverage.last:
             coverage.last = place
         elif coverage.messages > 1:
+            self.is_clean = False
             self.unordered_ns = max(self.unordered_ns, coverage.last.time_ns - place.time_ns, 1)
         if term is not None and (term != coverage.highest_term or not term):
             coverage.record_term(term, place)
@@ -239,6 +265,7 @@ class ClusterCoverage:
         """Handle a message that does not start where the previous one ended, or whose offsets are unknown."""
         if _may_skip_messages(coverage, step):
             self.mark_missed(coverage, step.place)
+            self.is_clean = False
         _frames(coverage, step)
 
     def lost(self, coverage: Coverage, place: Place) -> None:
@@ -258,6 +285,7 @@ class ClusterCoverage:
 
     def lost_everywhere(self, place: Place) -> None:
         """Record damage to the capture itself, which affects every open connection."""
+        self.is_clean = False
         for coverage in self._connections.values():
             if coverage.end is None:
                 self.lost(coverage, place)
@@ -289,13 +317,35 @@ class ClusterCoverage:
             coverage.last.time_ns > until.time_ns and coverage.first.time_ns <= until.time_ns
             for coverage in connections
         ):
-            reasons.append("other_direction" if not connections else "capture_end")
-        return next((reason for reason in reasons if reason is not None), None)
+            reasons.append("capture_end" if connections else self._unconnected(sender, receiver, began_ns))
+            if self._may_be_others(sender, receiver, began_ns):
+                reasons.append("unknown_server")
+        return strongest(reasons)
 
     def missing_from_any(self, senders: Iterable[int], receiver: int, since: Place, until: Place) -> Reason | None:
         """Like `missing_between`, with several senders and a period that starts `GRACE_NS` before `since`."""
-        reasons = (self.missing_between(sender, receiver, since.time_ns - GRACE_NS, until) for sender in senders)
-        return next((reason for reason in reasons if reason is not None), None)
+        return strongest(self.missing_between(sender, receiver, since.time_ns - GRACE_NS, until) for sender in senders)
+
+    def excuses(self, reason: Reason | None) -> bool:
+        """Whether a reason explains why a message is absent.
+
+        The absence is only proven by later data on the connection. A capture that ends at a fault has no such data. If
+        that capture shows no other loss, an unnoticed loss of just this message is possible but unlikely: the rule
+        then reports a suspect.
+        """
+        return reason is not None and not (reason == "capture_end" and self.is_clean)
+
+    def deciding(self, reasons: Iterable[Reason | None], lacking: int) -> Reason | None:
+        """Return the reason why `lacking` messages may be missing, given the reason for each message; else None."""
+        found = [reason for reason in reasons if reason is not None]
+        if len(found) < lacking:
+            return None
+        excuses = [reason for reason in found if self.excuses(reason)]
+        return strongest(excuses) if len(excuses) >= lacking else "capture_end" if self.is_clean else strongest(found)
+
+    def peers(self, server: int) -> int:
+        """Return the number of servers that have a captured connection to this one."""
+        return sum(bool(of_sender.get(server)) for of_sender in self._between.values())
 
     def forget_past(self) -> None:
         self.changes += 1
@@ -317,7 +367,7 @@ class ClusterCoverage:
         if terms.forgotten(sender, term):
             return "forgotten"
         if not terms.began(sender, term):
-            return "begun_midway"
+            return "earlier_history"
         began = terms.first(sender, term)
         began_ns = until.time_ns if began is None else began.time_ns
         return self._missing_in_period(sender, receiver, began_ns, until, term)
@@ -358,17 +408,30 @@ class ClusterCoverage:
         connections = self.between(sender, receiver)
         alive = [coverage for coverage in connections if coverage.end is None or coverage.end.time_ns >= began_ns]
         if not alive:
-            return "other_direction"
-        for coverage in alive:
-            reason = _missing_on(coverage, term, began_ns, until)
-            if reason is not None:
-                return reason
+            return self._unconnected(sender, receiver, began_ns)
+        reason = strongest(_missing_on(coverage, term, began_ns, until) for coverage in alive)
         # A server uses one connection per peer, so a connection that stayed open rules out uncaptured ones.
         if any(
             coverage.first.time_ns <= began_ns and (coverage.end is None or coverage.end >= until) for coverage in alive
         ):
-            return "unknown_server" if self._forgotten_unknown_ns >= began_ns else None
-        return "unknown_server" if self._may_be_others(sender, receiver, began_ns) else None
+            others = self._forgotten_unknown_ns >= began_ns
+        else:
+            others = self._may_be_others(sender, receiver, began_ns)
+        return strongest((reason, "unknown_server")) if others else reason
+
+    def _unconnected(self, sender: int, receiver: int, began_ns: int) -> Reason:
+        """Return the reason why the capture may lack a connection from `sender` to `receiver`.
+
+        If it shows the two hosts talking both ways, and other connections to the receiver's port, then such a
+        connection would have been captured too, and is only as unproven as the end of any other.
+        """
+        is_seen = any(
+            coverage.stream.round_trips is not None and coverage.last.time_ns >= began_ns
+            for coverage in self.between(receiver, sender)
+        )
+        if not is_seen or not self.is_clean or not self.peers(receiver):
+            return "other_direction"
+        return "unknown_server" if self._may_be_others(sender, receiver, began_ns) else "capture_end"
 
     def forgets(self, sender: int, receiver: int, began_ns: int = _BEFORE_ALL_NS) -> bool:
         """Whether a connection from `sender` to `receiver` that was open after `began_ns` has been evicted."""
@@ -383,6 +446,16 @@ class ClusterCoverage:
             and (coverage.end is None or coverage.end.time_ns >= began_ns)
             for coverage in self._unknown.values()
         )
+
+
+def strongest(reasons: Iterable[Reason | None]) -> Reason | None:
+    """Return the first reason, but `capture_end` only if there is no other: `excuses` relies on that."""
+    found = None
+    for reason in reasons:
+        if reason not in (None, "capture_end"):
+            return reason
+        found = found or reason
+    return found
 
 
 def _may_skip_messages(coverage: Coverage, step: Step) -> bool:

@@ -23,12 +23,12 @@ class Indexes:
 
     __slots__ = ("_highest", "_named", "_runs", "forgets")
 
-    def __init__(self) -> None:
+    def __init__(self, forgets: bool = False) -> None:
         self._named: list[SeenIndex] = []
         self._highest = 0
         """An upper bound for the recorded indexes. Any higher index is new, so no search is needed."""
         self._runs = _NO_RUNS
-        self.forgets = False
+        self.forgets = forgets
         """Whether any index has been evicted."""
 
     def put(self, named: SeenIndex) -> None:
@@ -53,11 +53,6 @@ class Indexes:
                 return known
         return None
 
-    def forget(self) -> None:
-        self._named.clear()
-        self._runs.clear()
-        self.forgets = True
-
     def put_run(self, run: Span) -> None:
         self.forgets = self.forgets or len(self._runs) == _MAX_RUNS
         if not self._runs:
@@ -76,9 +71,9 @@ class Ends:
 
     __slots__ = ("_forgets", "_spans")
 
-    def __init__(self) -> None:
+    def __init__(self, forgets: bool = False) -> None:
         self._spans: list[Span] = []
-        self._forgets = False
+        self._forgets = forgets
 
     def put(self, index: int, place: Place) -> None:
         spans = self._spans
@@ -88,10 +83,6 @@ class Ends:
     def put_run(self, first: int, last: int, place: Place) -> None:
         """Record consecutive requests, all sent after `place`, whose last log indexes range from `first` to `last`."""
         put_last(self._spans, Span(first, last, place), _MAX_SPANS)
-
-    def forget(self) -> None:
-        self._spans.clear()
-        self._forgets = True
 
     def _reached(self, index: int) -> int | None:
         """Return the position of the first span that extends to `index` or beyond; None if unknown."""

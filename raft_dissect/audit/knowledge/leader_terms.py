@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.audit.judge import GRACE_NS
 from raft_dissect.audit.knowledge.indexes import Ends, Indexes
 from raft_dissect.audit.knowledge.runs import Runs
 from raft_dissect.audit.knowledge.sightings import SeenIndex
@@ -14,6 +15,7 @@ from raft_dissect.wire import table
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from raft_dissect.audit.knowledge.coverage import Coverage
     from raft_dissect.audit.step import Step
     from raft_dissect.values import Place
 
@@ -21,6 +23,17 @@ _RECENT = 16
 """The number of leader terms whose request history is retained; the oldest history is dropped first."""
 _MAX_LEADERS = 64
 """Maximum number of leaders to retain per term. A second leader is already a violation."""
+_NO_INDEXES, _NO_ENDS = Indexes(forgets=True), Ends(forgets=True)
+"""Shared by all dropped histories, and replaced before the next request is recorded."""
+
+
+class _Mark(NamedTuple):
+    """The first request that carried an entry of the leader's term, and its number among the requests."""
+
+    log_index: int
+    requests: int
+    coverage: Coverage
+    place: Place
 
 
 class SentState:
@@ -28,13 +41,17 @@ class SentState:
 
     __slots__ = (
         "acknowledged",
+        "counted_since",
         "end",
         "end_place",
         "ends",
         "first",
         "last_response",
+        "mark",
         "matched",
         "previous",
+        "requests",
+        "responses",
         "snapshot",
     )
 
@@ -55,6 +72,47 @@ class SentState:
         """The packet in which the follower acknowledged `matched`."""
         self.last_response: Place | None = None
         """The follower's last response in this term."""
+        self.requests = 0
+        self.responses = 0
+        """The number of requests that are known to have been answered, or never to get an answer."""
+        self.mark: _Mark | None = None
+        self.counted_since: Place | None = None
+        """The request from which on the two counts are aligned; None if responses may belong to earlier terms."""
+
+    @property
+    def has_history(self) -> bool:
+        """Whether `previous` and `ends` can take more requests."""
+        return self.previous is not _NO_INDEXES
+
+    def count_request(self, step: Step) -> None:
+        """Count an AppendEntries, before `end` is updated."""
+        self.requests += 1
+        ends, lost = step.ends, step.coverage.lost
+        if self.mark is not None or ends is None or ends <= self.end or not step.whole or not step.entries:
+            return
+        is_first_copy = step.sure or step.fields["prev_log_index"] == self.end
+        is_settled = lost is None or step.place.time_ns - lost.time_ns > GRACE_NS
+        # Some releases acknowledge a tail of an earlier leader (B1). It is gone once they follow within this term.
+        is_following = step.fields["prev_log_term"] == step.term and 0 <= self.matched <= step.fields["prev_log_index"]
+        if is_first_copy and is_settled and is_following:
+            self.mark = _Mark(ends, self.requests, step.coverage, step.place)
+
+    def count_response(self, acknowledged: int) -> None:
+        """Count a response.
+
+        Writes complete in order, and all else is answered at once. So when an entry is acknowledged, no request up to
+        the one that first carried it can still get a response.
+        """
+        self.responses = min(self.responses + 1, self.requests)
+        mark = self.mark
+        if mark is None or acknowledged < mark.log_index:
+            return
+        self.mark = None
+        since, coverage = self.counted_since, mark.coverage
+        if since is None or coverage.first > since or (coverage.lost is not None and coverage.lost >= since):
+            self.counted_since, self.responses = mark.place, mark.requests
+        else:
+            self.responses = max(self.responses, mark.requests)
 
     @property
     def highest(self) -> int:
@@ -112,8 +170,7 @@ class LeaderTerm:
 
     def forget_indexes(self) -> None:
         for sent in self.sent.values():
-            sent.previous.forget()
-            sent.ends.forget()
+            sent.previous, sent.ends = _NO_INDEXES, _NO_ENDS
 
     def allows(self, first: int, last: int, term: int) -> bool:
         """Whether these entries fit the leader's log, where entries from earlier terms must precede its own."""
@@ -157,6 +214,19 @@ class LeaderTerms:
     def first(self, term: int) -> LeaderTerm | None:
         """Return the first leader seen in a term."""
         return next(self.in_term(term), None)
+
+    def between(self, first: int, before: int) -> list[LeaderTerm]:
+        """Return the leaders of the terms from `first` up to, but not including, `before`, the latest first."""
+        terms = (leaders for term, leaders in reversed(self._by_term.items()) if first <= term < before)
+        return [leadership for leaders in terms for leadership in leaders.values()]
+
+    def previous(self, follower: int, before: int) -> tuple[LeaderTerm, SentState] | None:
+        """Return the latest leader of a term below `before` that sent the follower anything."""
+        for term, leaders in reversed(self._by_term.items()):
+            for leadership in leaders.values() if term < before else ():
+                if follower in leadership.sent:
+                    return leadership, leadership.sent[follower]
+        return None
 
     @property
     def end(self) -> int:
@@ -223,6 +293,9 @@ class LeaderTerms:
         ends = step.ends
         leadership = self._leadership(step, -1 if ends is None else ends)
         sent = step.sent or self._sent(step, leadership)
+        sent.count_request(step)
+        if not sent.has_history:
+            sent.previous, sent.ends = Indexes(forgets=True), Ends(forgets=True)
         if ends is not None:
             sent.previous.put(SeenIndex(step.fields["prev_log_index"], step.place))
             sent.ends.put(ends, step.place)
@@ -239,12 +312,15 @@ class LeaderTerms:
         leadership = self._leadership(step, index)
         sent = step.sent or self._sent(step, leadership)
         sent.snapshot = max(sent.snapshot, index)
+        sent.requests += 1
 
     def _result(self, step: Step) -> None:
         fields = step.fields
         sent = step.sent or self.sent(step.receiver, step.sender, step.term)
         if sent is not None and (sent.last_response is None or step.place > sent.last_response):
             sent.last_response = step.place
+        if sent is not None:
+            sent.count_response(fields.get("last_log_index", -1) if fields.get("rejected") == 0 else -1)
         if sent is None or "rejected" not in fields or "last_log_index" not in fields:
             return
         if not fields["rejected"] and fields["last_log_index"] > sent.matched:

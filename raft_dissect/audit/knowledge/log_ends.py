@@ -39,7 +39,7 @@ class LogEnds:
         leadership = self._by_term.of(step.sender, step.term)
         if leadership is not None and any(ends < sent.end for sent in leadership.sent.values()):
             return None
-        return ends if self._sends_all(step) or self._fits(step, ends) else None
+        return ends if self.sends_all(step) or self._fits(step, ends) else None
 
     def is_beyond(self, step: Step) -> bool:
         """Whether the commit index of this AppendEntries is certainly beyond the end of the leader's log."""
@@ -53,7 +53,7 @@ class LogEnds:
             return True
         return step.commit <= self.known(leader, term) and not self.is_beyond(step)
 
-    def _sends_all(self, step: Step) -> bool:
+    def sends_all(self, step: Step) -> bool:
         """Whether the leader's release has no flow control."""
         return bool(step.layouts) and not step.layouts & VERIFYING
 

@@ -10,6 +10,8 @@ if TYPE_CHECKING:
 
 SLACK_NS = 100_000_000
 """The allowance for undetectable clock skew between the capture times of two connections."""
+_OF_ONE_FAULT = 2
+"""One wrong response is noted at most twice: by its index, and by its number."""
 _LATE_NS = 1_000_000_000
 """The clock skew that is assumed if the capture has out-of-order timestamps."""
 
@@ -24,6 +26,21 @@ class Order:
 
     def __init__(self, connections: ClusterCoverage) -> None:
         self._connections = connections
+        self._inverted: list[tuple[int | None, int | None]] = []
+
+    def note_inversion(self, follower: int, leader: int) -> None:
+        """Record a response that was captured before its request."""
+        if len(self._inverted) <= _OF_ONE_FAULT:
+            self._inverted.append((follower, leader))
+
+    def is_exact(self, follower: int | None = None, leader: int | None = None) -> bool:
+        """Whether the packet order can be taken literally, which is enough for a suspect.
+
+        Bad timestamps show up as many responses before their requests. One of the given pair is what is being judged.
+        """
+        inverted = self._inverted
+        is_one_fault = inverted.count((follower, leader)) == len(inverted) <= _OF_ONE_FAULT
+        return self._connections.is_clean and is_one_fault
 
     def latest_ns(self, sent_at: Place, sender: int, other: int, slack_ns: int = SLACK_NS) -> int | None:
         """Return the latest capture time of any message from `other` that `sender` may have received by `sent_at`.

@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from raft_dissect.audit.step import Step
     from raft_dissect.values import Place
 
+MAX_PAIRS = 1024
+"""Maximum number of leader-follower pairs to retain; those of the earliest leaders are evicted first."""
 _MAX_RECENT = 256
 """The number of recent acknowledgements and commit indexes to retain per pair."""
 
@@ -49,7 +51,7 @@ class Pair:
         self.entry_prev_indexes = Indexes()
         """Recent values of prev_log_index in requests with entries."""
         self.empty_prefix_term: int | None = None
-        """The lowest term of any request with prev_log_index 0, whose rejection looks like an acknowledgement."""
+        """The lowest term of an open request with prev_log_index 0, whose rejection looks like an acknowledgement."""
         self.lowest_term: int | None = None
         """The lowest term of any request."""
         self.acks: dict[int, int] = {}
@@ -94,6 +96,8 @@ class Pair:
     def _accepts(self, acknowledged: AckedIndex) -> None:
         put_last(self.acked_last, acknowledged, _MAX_RECENT)
         term, last = acknowledged.term, acknowledged.log_index
+        if term == self.empty_prefix_term and 0 < self.acks.get(term, 0) < last:
+            self.empty_prefix_term = None  # replication has moved on
         if last > self.acks.get(term, -1):
             forgotten = put_highest(self.acks, term, last)
             if forgotten is not None:
@@ -138,17 +142,17 @@ class Pair:
             (commit.place for commit in self.commits if commit.term == term and commit.log_index >= index), None
         )
 
-    def acked_by(self, term: int, index: int, until_ns: int | None) -> bool:
+    def acked_by(self, term: int, index: int, until_ns: int | None, slack_ns: int = SLACK_NS) -> bool:
         """Whether the follower may have acknowledged `index` by `until_ns`, or at any time if that is None.
 
         The answer is False if the follower acknowledged a lower index after `until_ns`, or if it first acknowledged
-        `index` more than `SLACK_NS` after `until_ns`.
+        `index` more than `slack_ns` after `until_ns`.
         """
         acked = self.acked_last
         first = next((ack for ack in acked if ack.term == term and ack.log_index >= index), None)
         if until_ns is None or first is None or (first is acked[0] and len(acked) == _MAX_RECENT):
             return self.acked(term) >= index
-        return first.since_ns <= until_ns + SLACK_NS and not self.lacked(term, index, until_ns)
+        return first.since_ns <= until_ns + slack_ns and not self.lacked(term, index, until_ns)
 
     def lacked(self, term: int, index: int, since_ns: int) -> bool:
         """Whether the follower acknowledged a lower index after `since_ns`, without having acknowledged `index`."""
@@ -166,6 +170,11 @@ class Pairs:
     def __init__(self) -> None:
         self._pairs: dict[tuple[int, int], Pair] = {}
 
+    @property
+    def forgets(self) -> bool:
+        """Whether a pair may have been evicted."""
+        return len(self._pairs) >= MAX_PAIRS
+
     def of(self, leader: int, follower: int) -> Pair | None:
         return self._pairs.get((leader, follower))
 
@@ -174,7 +183,9 @@ class Pairs:
             return
         if step.type in (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT):
             key = step.sender, step.receiver
-            (self._pairs.get(key) or get_or_create(self._pairs, key, Pair)).request(step)
+            if step.sent is None and key in self._pairs:  # a new term protects the pair from eviction
+                self._pairs[key] = self._pairs.pop(key)
+            (self._pairs.get(key) or get_or_create(self._pairs, key, Pair, MAX_PAIRS)).request(step)
         elif step.type == table.APPEND_ENTRIES_RESULT:
             key = step.receiver, step.sender
-            (self._pairs.get(key) or get_or_create(self._pairs, key, Pair)).response(step)
+            (self._pairs.get(key) or get_or_create(self._pairs, key, Pair, MAX_PAIRS)).response(step)

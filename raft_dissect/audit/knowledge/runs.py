@@ -34,6 +34,13 @@ class Runs:
             missing -= end - begin + 1
         return missing
 
+    def allows(self, index: int, term: int) -> bool:
+        """Whether the entry at `index` can have this term, given that terms never decrease along a log."""
+        at = self._at(index)
+        if at >= 0 and index <= self._ends[at]:
+            return self._terms[at] == term
+        return (at < 0 or self._terms[at] <= term) and (at + 1 == len(self._terms) or term <= self._terms[at + 1])
+
     def fitting(self, first: int, last: int, term: int) -> list[tuple[int, int]]:
         """Return the subranges of `first` to `last` whose term is either `term` or unknown."""
         if self.missing(first, last, term) >= 0:

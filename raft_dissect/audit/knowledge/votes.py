@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
-from raft_dissect.util.bounded import get_or_create, of_term, put
+from raft_dissect.util.bounded import of_term, put
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -20,8 +20,6 @@ _MAX_CANDIDATES = 256
 _MAX_PER_ROUND = 128
 """Maximum number of requests to retain per round, and of granted votes per voter and term."""
 _MAX_LATE = 16
-_MAX_REQUESTS = 512
-"""Maximum number of requests to retain per connection. Later responses cannot be matched by position."""
 
 
 class VoteRequest:
@@ -89,8 +87,14 @@ class Round:
             self.first = request.place
         if request.coverage.number in self.requests or len(self.requests) < _MAX_PER_ROUND:
             self.requests[request.coverage.number] = request
-        if request.last != self.last:
+        if request.last == self.last:
+            request.last = self.last  # one tuple for the whole round
+        else:
             self.last = max((other.last for other in self.requests.values() if other.last is not None), default=None)
+
+    @property
+    def disrupts(self) -> bool:
+        return any(request.disrupt for request in self.requests.values())
 
     @property
     def sure(self) -> bool:
@@ -98,7 +102,7 @@ class Round:
 
 
 _NO_ROUNDS: dict[tuple[int, bool], Round] = {}
-_NO_GRANTS: dict[int, list[VoteResponse]] = {}
+_NO_GRANTS: dict[int, tuple[VoteResponse, ...]] = {}
 
 
 class Votes:
@@ -107,8 +111,8 @@ class Votes:
         self._order = order
         self._rounds: dict[int, dict[tuple[int, bool], Round]] = {}  # by term, then by (candidate, pre-vote)
         self._forgotten = -1  # the highest term evicted from `_rounds` or `_granted`
-        self._granted: dict[int, dict[int, list[VoteResponse]]] = {}  # by term and voter
-        self._pre_granted: dict[tuple[int, int], int] = {}  # by voter and candidate: the lowest term
+        self._granted: dict[int, dict[int, tuple[VoteResponse, ...]]] = {}  # by term and voter
+        self._pre_granted: dict[tuple[int, int], tuple[int, int]] = {}  # by voter and candidate: the range of terms
         self._last_pre_votes: dict[int, VoteRequest] = {}  # by stream number: the last pre-vote
         self._unflagged: dict[tuple[int, int], Place] = {}  # by voter and candidate
         self._pre_voters: dict[int, None] = {}
@@ -117,7 +121,7 @@ class Votes:
     def message(self, step: Step) -> None:
         if step.type == table.REQUEST_VOTE:
             request = step.vote_request
-            if len(step.coverage.vote_requests) <= _MAX_REQUESTS:
+            if not step.coverage.forgets_requests:
                 step.coverage.vote_requests.append(request)
             if request is None:
                 if step.sender is not None:
@@ -128,7 +132,7 @@ class Votes:
             response = step.vote_response
             if response is None:
                 put(self._numbers, step, step.coverage.voted, _MAX_LATE)
-            step.coverage.voted += 1
+            step.coverage.count_vote(step.fields.get("pre_vote"))
             if response is not None and response.granted:
                 self._grant(response)
 
@@ -152,15 +156,16 @@ class Votes:
 
     def _grant(self, response: VoteResponse) -> None:
         if response.pre_vote:
-            if not self.pre_granted(response.voter, response.candidate, response.term):
-                put(self._pre_granted, (response.voter, response.candidate), response.term)
+            pair, term = (response.voter, response.candidate), response.term
+            lowest, highest = self._pre_granted.get(pair, (term, term))
+            put(self._pre_granted, pair, (min(lowest, term), max(highest, term)))
             return
         if response.pre_vote is None:
             put(self._unflagged, (response.voter, response.candidate), response.place)
         voters = self._granted.get(response.term) or self._of_term(self._granted, response.term)
-        granted = voters.get(response.voter) or get_or_create(voters, response.voter, list, _MAX_CANDIDATES)
+        granted = voters.get(response.voter, ())
         if len(granted) < _MAX_PER_ROUND:
-            granted.append(response)
+            put(voters, response.voter, (*granted, response), _MAX_CANDIDATES)
 
     def round(self, candidate: int, term: int, *, pre_vote: bool = False) -> Round | None:
         return self._rounds.get(term, _NO_ROUNDS).get((candidate, pre_vote))
@@ -177,18 +182,22 @@ class Votes:
         round_ = self.round(candidate, term)
         return [] if round_ is None else list(round_.requests.values())
 
-    def electorate(self, candidate: int, term: int) -> frozenset[int]:
-        """Return the candidate and the recipients of its real vote requests; empty with fewer than two recipients.
+    def withheld(self, candidate: int, voter: int, term: int) -> bool:
+        """Whether the voter's own messages show that no uncaptured response gave the candidate its vote in `term`."""
+        if self.has_voted_otherwise(candidate, voter, term):
+            return True
+        outgoing, incoming = self._connections.between(candidate, voter), self._connections.between(voter, candidate)
+        if self.request_to(candidate, voter, term) is None or self._may_miss(candidate, voter):
+            return False
+        if any(coverage.forgets_requests for coverage in outgoing):
+            return False
+        return sum(coverage.voted for coverage in incoming) >= sum(len(each.vote_requests) for each in outgoing)
 
-        These servers are a subset of the voters in the candidate's configuration. Some requests may not have been
-        captured, so the result can justify the verdict `suspect`, but not `violation`.
-        """
-        others = set()
-        for request in self.requests_in(candidate, term):
-            if request.coverage.receiver is None:
-                return frozenset()
-            others.add(request.coverage.receiver)
-        return frozenset({candidate, *others}) if len(others) > 1 else frozenset()
+    def has_voted_otherwise(self, candidate: int, voter: int, term: int) -> bool:
+        """Whether the voter voted for itself, or for a server other than the candidate, in `term`."""
+        return self.round(voter, term) is not None or any(
+            response.candidate != candidate for response in self.granted(voter, term)
+        )
 
     def forgotten(self, term: int) -> bool:
         """Whether the requests or grants of this term may have been evicted."""
@@ -212,12 +221,12 @@ class Votes:
         return any(None in coverage.vote_requests for coverage in self._connections.between(candidate, voter))
 
     def pre_granted(self, voter: int, candidate: int, term: int) -> bool:
-        """Whether the voter sent a grant with the pre-vote flag in `term` or earlier.
+        """Whether the voter may have granted the candidate a pre-vote that counts for `term`.
 
-        Earlier terms count because some releases respond with the voter's own term instead of the request's.
+        A candidate accepts grants with its current term, which is one lower. Some releases respond with their own term.
         """
-        lowest = self._pre_granted.get((voter, candidate))
-        return lowest is not None and lowest <= term
+        terms = self._pre_granted.get((voter, candidate))
+        return terms is not None and terms[0] <= term <= terms[1] + 1
 
     @property
     def any_pre_votes(self) -> bool:
@@ -244,7 +253,7 @@ class Votes:
         """Whether a response belongs to a pre-vote; None if that is ambiguous."""
         if response.pre_vote is not None:
             return response.pre_vote
-        if not self._lost(response) and response.candidate not in self._pre_voters:
+        if not self._may_miss(response.candidate, response.voter) and response.candidate not in self._pre_voters:
             return False
         kinds = {request.pre_vote for request in self._possible_requests(response)}
         return kinds.pop() if len(kinds) == 1 else None
@@ -263,7 +272,9 @@ class Votes:
         """
         outgoing = sorted(self._connections.between(response.candidate, response.voter), key=_first)
         incoming = sorted(self._connections.between(response.voter, response.candidate), key=_first)
-        if self._lost(response) or any(len(coverage.vote_requests) > _MAX_REQUESTS for coverage in outgoing):
+        if self._may_miss(response.candidate, response.voter) or any(
+            coverage.forgets_requests for coverage in outgoing
+        ):
             return []
         requests = [request for coverage in outgoing for request in coverage.vote_requests]
         number = response.number + sum(coverage.voted for coverage in incoming[: incoming.index(response.coverage)])
@@ -280,12 +291,10 @@ class Votes:
             return False
         return request.pre_vote or not response.granted or request.term == response.term
 
-    def _lost(self, response: VoteResponse) -> bool:
+    def _may_miss(self, candidate: int, voter: int) -> bool:
         """Whether messages between the two servers may be missing."""
-        outgoing = self._connections.between(response.candidate, response.voter)
-        incoming = self._connections.between(response.voter, response.candidate)
-        forgets = self._connections.forgets
-        if forgets(response.candidate, response.voter) or forgets(response.voter, response.candidate):
+        outgoing, incoming = self._connections.between(candidate, voter), self._connections.between(voter, candidate)
+        if self._connections.forgets(candidate, voter) or self._connections.forgets(voter, candidate):
             return True
         return not outgoing or not all(
             coverage.from_start and coverage.lost is None for coverage in (*outgoing, *incoming)

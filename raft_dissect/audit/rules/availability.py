@@ -137,7 +137,7 @@ class AvailabilityRules(Group):
         if not facts.leaderless:
             self.judge.hold_times(LEADER, len(facts.leaders))
         for unknown in facts.leader_unknown:
-            self.judge.skip(LEADER, "begun_midway" if unknown.cause == "begun_midway" else "other_direction")
+            self.judge.skip(LEADER, "earlier_history" if unknown.cause == "begun_midway" else "other_direction")
         found, one_sided = [], _is_one_sided(facts)
         for interval in facts.leaderless:
             allowed = 2 * timeout if interval.ended_by == "capture_end" else timeout

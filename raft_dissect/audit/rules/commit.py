@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
+from raft_dissect.audit.knowledge.coverage import strongest
+from raft_dissect.audit.knowledge.electorate import BASES
 from raft_dissect.audit.knowledge.runs import Runs
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import servers_by_id
@@ -16,6 +18,9 @@ from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values.steady import STEADY_FIELDS
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from raft_dissect.audit.knowledge.electorate import Basis
     from raft_dissect.audit.knowledge.leader_terms import LeaderTerm
     from raft_dissect.audit.step import Step
     from raft_dissect.audit.verdicts import Reason
@@ -41,11 +46,11 @@ MAJORITY = Rule(
     "CM-02",
     "A commit requires a majority",
     "error",
-    "When leader_commit points to an entry of the leader's term, a majority of the voters, leader included, has "
-    "acknowledged that entry in that term.",
+    "When leader_commit or a snapshot points to an entry of the leader's term, a majority of the voters, leader "
+    "included, has acknowledged that entry in that term.",
     "Raft 5.3, 5.4.2, figure 2",
-    "The configuration, the entry, and the voters' responses. Without a configuration, the recipients of the leader's "
-    "vote requests count as the voters, and the finding is a suspect.",
+    "The voters, the entry, and the voters' responses. If the voters come from vote requests or a member list, every "
+    "server that has the entry counts, and the finding is a suspect.",
     "An acknowledgement is too late only if it is captured more than 100 ms plus a round trip after its sender was "
     "sent the commit index. The capture must prove that missing acknowledgements were never sent. Every configuration "
     "that the leader may have used is tried, and an inherited commit index is not checked.",
@@ -63,7 +68,8 @@ OWN_TERM = Rule(
     "Raft 5.4.2, figure 8",
     "Two values of leader_commit from one leader in one term, and the entry at the higher one.",
     "A leader inherits its first commit index. Any higher one was reached by counting replicas, so packet order does "
-    "not matter. Releases before v0.17.1 also count entries of earlier terms (B5).",
+    "not matter. A first one above all that earlier leaders sent is a suspect. Releases before v0.17.1 also count "
+    "entries of earlier terms (B5).",
     "Leader 1 advanced its commit index from 38 to 40 in term 3, but entry 40 is from term 2.",
     "Writes are confirmed to clients but can be overwritten by the next leader (Raft, figure 8).",
     fault="Entry of an earlier term committed by counting replicas",
@@ -129,6 +135,17 @@ class _Commit(NamedTuple):
     log_index: int
     place: Place
     sure: bool
+    is_with_entry: bool = False
+    """Whether the same request first brings the committed entry to a follower that had acknowledged all others."""
+
+
+class _Shortage(NamedTuple):
+    """Voters without a captured majority for an entry."""
+
+    ids: frozenset[int]
+    have: frozenset[int]
+    reason: Reason | None
+    """Why enough acknowledgements may be missing from the capture."""
 
 
 class CommitRules(Group):
@@ -162,9 +179,11 @@ class CommitRules(Group):
             return
         if leader is None or step.receiver is None:
             self.judge.skip(IN_LOG, "unknown_server")
+            if step.entries and not step.coverage.from_start:  # otherwise the receiver is about to be identified
+                self.judge.skip(MAJORITY, "unknown_server")
             return
         leadership = step.leadership
-        commit = _Commit(leader, step.receiver, term, index, step.place, step.sure)
+        commit = _Commit(leader, step.receiver, term, index, step.place, step.sure, _is_with_entry(step, index))
         if index > ends and self.knowledge.log_ends.is_beyond(step):
             message = (
                 f"Leader {leader} sent commit index {index} in term {term}, but the same AppendEntries shows that its "
@@ -182,14 +201,28 @@ class CommitRules(Group):
             self._exposed(step, commit, leadership, ends)
         else:
             self.judge.hold(EXPOSED)
+        self._progress(commit, leadership)
+
+    def _progress(self, commit: _Commit, leadership: LeaderTerm | None) -> None:
+        """Compare a commit index with the earlier ones."""
+        index = commit.log_index
         if leadership is None:
             self._new_leader(commit)
         elif index > leadership.commit:
             self._advance(commit, final=False)
         elif leadership.low is not None and index < leadership.low == leadership.commit:
-            self._advance(commit._replace(log_index=leadership.commit), final=False, low=(index, step.place))
+            self._advance(commit._replace(log_index=leadership.commit), final=False, low=(index, commit.place))
         if self._highest is None or index > self._highest[0]:
-            self._highest = index, leader, term, step.place
+            self._highest = index, commit.leader, commit.term, commit.place
+
+    def install_snapshot(self, step: Step) -> None:
+        """A snapshot implies that its last entry is committed."""
+        leadership, index = step.leadership, step.fields.get("last_index")
+        if leadership is None or index is None or step.receiver is None or index <= leadership.commit:
+            return
+        if step.fields.get("last_term") == leadership.term and step.message.configuration:
+            commit = _Commit(leadership.leader, step.receiver, leadership.term, index, step.place, step.sure)
+            self._majority(commit, leadership, final=False)
 
     def _is_modern(self, server: int) -> bool:
         """Whether the server's release counts replicas only for entries of its own term."""
@@ -227,21 +260,24 @@ class CommitRules(Group):
         end = self.knowledge.log_ends.known(commit.leader, commit.term)
         if self.judge.holds(IN_LOG, commit.log_index <= end):
             return
-        voters = self.knowledge.configurations.voters(leadership.end)
-        if not voters:
+        voters = self.knowledge.electorate.voters(leadership.end, commit.place.time_ns)
+        if voters is None:
             self.judge.skip(IN_LOG, "unknown_voters")
             return
-        others = voters - {commit.leader}
+        others = voters.ids - {commit.leader}
         if self.judge.holds(IN_LOG, not others):
             return
-        for other in sorted(others):
-            if self.judge.skips(IN_LOG, self._missing_requests(commit, other)):
-                return
+        # A majority must have been sent the entry.
+        reasons = (self._missing_requests(commit, other) for other in sorted(others))
+        reason = self.knowledge.connections.deciding(reasons, max(1, majority(len(voters.ids)) - 1))
+        if self.lacks_evidence(IN_LOG, reason):
+            return
         message = (
             f"Leader {commit.leader} sent commit index {commit.log_index} in term {commit.term}, but its log ends at "
             f"index {end}."
         )
-        self._find(IN_LOG, commit, message, leadership.end_place, sure=commit.sure and leadership.sure)
+        sure = commit.sure and leadership.sure and voters.basis == "configuration"
+        self._find(IN_LOG, commit, message, leadership.end_place, sure=sure, reason=reason)
 
     def _missing_requests(self, commit: _Commit, follower: int) -> Reason | None:
         pair = self.knowledge.pairs.of(commit.leader, follower)
@@ -251,10 +287,18 @@ class CommitRules(Group):
         return connections.missing_in_term(terms, commit.leader, follower, commit.term, commit.place)
 
     def _find(
-        self, rule: Rule, commit: _Commit, message: str, evidence: Place | None, *, sure: bool, note: bool = False
+        self,
+        rule: Rule,
+        commit: _Commit,
+        message: str,
+        evidence: Place | None,
+        *,
+        sure: bool,
+        note: bool = False,
+        reason: Reason | None = None,
     ) -> None:
         follower = commit.follower if rule is EXPOSED else None  # the other rules concern only the leader
-        self.judge.find(
+        self.judge_for(reason).find(
             rule,
             commit.place,
             message,
@@ -295,22 +339,23 @@ class CommitRules(Group):
                 old = not self._is_modern(commit.leader)
                 self._find(BARRIER, commit, message, place, sure=sure, note=old)
         elif final:
-            self.judge.skip(OWN_TERM, "begun_midway")
+            self.judge.skip_all("earlier_history", OWN_TERM, MAJORITY)
         else:
             self.judge.later(lambda: self._advance(commit, final=True), commit.place)
 
     def _majority(self, commit: _Commit, leadership: LeaderTerm, *, final: bool) -> None:
         """Check that a majority acknowledged a committed entry of the leader's own term."""
-        voters = self._voters(commit.log_index, leadership)
+        voters, basis = self._voters(commit, leadership)
         if not voters:
-            self._majority_of_electorate(commit, leadership, final=final)
-            return
-        if not final and any(self._has_majority(commit, ids) for ids in voters):
+            self.judge.skip(MAJORITY, "unknown_voters")
+        elif final:
+            self._minority(commit, leadership, voters, basis)
+        elif any(self._count(commit, leadership, ids, basis) >= majority(len(ids)) for ids in voters):
             self.judge.hold(MAJORITY)
-        elif not final:
-            self.judge.later(lambda: self._advance_later(commit), commit.place)
+        elif basis != "configuration" and len(voters[0].difference(leadership.sent)) >= majority(len(voters[0])):
+            self.judge.skip(MAJORITY, "other_direction")
         else:
-            self._minority(commit, leadership, voters)
+            self.judge.later(lambda: self._advance_later(commit), commit.place)
 
     def _advance_later(self, commit: _Commit) -> None:
         leadership = self.knowledge.leader_terms.of(commit.leader, commit.term)
@@ -319,43 +364,26 @@ class CommitRules(Group):
         else:
             self._majority(commit, leadership, final=True)
 
-    def _voters(self, index: int, leadership: LeaderTerm) -> list[frozenset[int]]:
-        """Return each set of voters that the leader may have used to commit `index`; empty if unknown."""
-        configurations = self.knowledge.configurations
-        first, last = configurations.voters(index), configurations.voters(leadership.end)
-        if not first or not last:
-            return []
-        if first == last and (configurations.latest is None or configurations.latest.conf_index <= index):
-            return [first]
-        between = (seen.voters for seen in configurations if index < seen.conf_index)
-        return [*dict.fromkeys((first, last, *between))]
-
-    def _majority_of_electorate(self, commit: _Commit, leadership: LeaderTerm, *, final: bool) -> None:
-        """Check for a majority when the configuration is unknown, using the recipients of the leader's vote requests.
-
-        The cluster may have more voters than those recipients, so every server that has the entry is counted.
-        """
-        polled = self.knowledge.votes.electorate(commit.leader, commit.term)
-        if not polled or not self.knowledge.configurations.unchanged(commit.leader, commit.term, leadership.end):
-            self.judge.skip(MAJORITY, "unknown_voters")
-            return
-        others = polled | leadership.sent.keys()
-        has = self._acked_in_time if final else self._acked
-        have = frozenset(id_ for id_ in others if has(commit, id_))
-        if self.judge.holds(MAJORITY, len(have) >= majority(len(polled))):
-            return
-        if not final:
-            self.judge.later(lambda: self._advance_later(commit), commit.place)
-            return
-        hidden = (self._missing_ack(commit, id_) for id_ in sorted(others - have))
-        if self.judge.skips(MAJORITY, next((reason for reason in hidden if reason is not None), None)):
-            return
-        message = (
-            f"Leader {commit.leader} sent commit index {commit.log_index} in term {commit.term} without a majority. "
-            f"Its vote requests show that the voters include {servers_by_id(polled)}; only {servers_by_id(have)} can "
-            "have the entry."
+    def _voters(self, commit: _Commit, leadership: LeaderTerm) -> tuple[list[frozenset[int]], Basis]:
+        """Return each set of voters that the leader may have used for the commit, and its source; empty if unknown."""
+        configurations, electorate, now_ns = (
+            self.knowledge.configurations,
+            self.knowledge.electorate,
+            commit.place.time_ns,
         )
-        self._find(MAJORITY, commit, message, leadership.end_place, sure=False)
+        last = electorate.voters(leadership.end, now_ns)
+        index = min(commit.log_index, leadership.end)
+        first = electorate.voters(index, now_ns)
+        if first is None or last is None:
+            return [], "configuration"
+        basis = last.basis if first.basis == "configuration" else first.basis
+        if first == last and (configurations.latest is None or configurations.latest.conf_index <= index):
+            return [first.ids], basis
+        between = (seen.voters for seen in configurations if index < seen.conf_index)
+        return [*dict.fromkeys((first.ids, last.ids, *between))], basis
+
+    def _count(self, commit: _Commit, leadership: LeaderTerm, ids: frozenset[int], basis: Basis) -> int:
+        return sum(self._acked(commit, id_) for id_ in _counted(leadership, ids, basis))
 
     def _acked(self, commit: _Commit, voter: int) -> bool:
         pair = self.knowledge.pairs.of(commit.leader, voter)
@@ -369,33 +397,56 @@ class CommitRules(Group):
         until_ns = None if announced is None else self.knowledge.order.latest_ns(announced, commit.leader, voter, 0)
         return pair.acked_by(commit.term, commit.log_index, until_ns)
 
-    def _has_majority(self, commit: _Commit, ids: frozenset[int]) -> bool:
-        return sum(self._acked(commit, id_) for id_ in ids) >= majority(len(ids))
+    def _acked_before(self, commit: _Commit, voter: int) -> bool:
+        """Whether the voter's acknowledgement was captured before the commit index, taking the order literally."""
+        pair = self.knowledge.pairs.of(commit.leader, voter)
+        if pair is None or voter == commit.leader:
+            return voter == commit.leader
+        return pair.acked_by(commit.term, commit.log_index, commit.place.time_ns, 0)
 
-    def _minority(self, commit: _Commit, leadership: LeaderTerm, voters: list[frozenset[int]]) -> None:
+    def _minority(self, commit: _Commit, leadership: LeaderTerm, voters: list[frozenset[int]], basis: Basis) -> None:
         """Run the deferred check of an entry that was committed before a majority was known to have it."""
-        have: frozenset[int] = frozenset()
-        hidden: list[Reason] = []
-        for ids in voters:
-            have = frozenset(id_ for id_ in ids if self._acked_in_time(commit, id_))
-            reasons = [self._missing_ack(commit, id_) for id_ in sorted(ids - have)]
-            missing = [reason for reason in reasons if reason is not None]
-            if self.judge.holds(MAJORITY, len(have) >= majority(len(ids))):
-                return
-            if len(have) + len(missing) >= majority(len(ids)):
-                hidden = hidden or missing
-        if hidden:
-            self.judge.skip(MAJORITY, hidden[0])
+        shortage = self._shortage(commit, leadership, voters, basis, self._acked_in_time)
+        is_clear = shortage is not None and shortage.reason is None
+        if not is_clear and commit.is_with_entry and self.knowledge.order.is_exact():
+            shortage = self._shortage(commit, leadership, voters, basis, self._acked_before)
+        if shortage is None:
+            self.judge.hold(MAJORITY)
             return
-        ids = voters[-1]
+        ids, have, reason = shortage
+        if self.lacks_evidence(MAJORITY, reason):
+            return
         holders = f"only {servers_by_id(have)}" if have else "none of them"
+        source = "" if basis == "configuration" else f", according to {BASES[basis]}"
+        named = servers_by_id(id_ for id_ in ids if id_ >= 0) + (" and others" if min(ids) < 0 else "")
         message = (
             f"Leader {commit.leader} sent commit index {commit.log_index} in term {commit.term} without a majority. "
-            f"The voters are {servers_by_id(ids)}; {holders} can "
-            "have the entry."
+            f"The voters are {named}{source}; {holders} can have the entry."
         )
-        known = all(self._missing_responses(commit, id_) is None for id_ in ids - have)
-        self._find(MAJORITY, commit, message, leadership.end_place, sure=commit.sure and leadership.sure and known)
+        known = basis == "configuration" and all(self._missing_responses(commit, id_) is None for id_ in ids - have)
+        sure = commit.sure and leadership.sure and is_clear and known
+        self._find(MAJORITY, commit, message, leadership.end_place, sure=sure, reason=reason)
+
+    def _shortage(
+        self,
+        commit: _Commit,
+        leadership: LeaderTerm,
+        voters: list[frozenset[int]],
+        basis: Basis,
+        has: Callable[[_Commit, int], bool],
+    ) -> _Shortage | None:
+        """Return the set of voters that comes closest to justifying a commit; None if one of them does."""
+        found = []
+        for ids in voters:
+            counted = _counted(leadership, ids, basis)
+            have = frozenset(id_ for id_ in counted if has(commit, id_))
+            lacking = majority(len(ids)) - len(have)
+            if lacking <= 0:
+                return None
+            reasons = (self._missing_ack(commit, id_) for id_ in sorted(counted - have))
+            found.append(_Shortage(ids, have, self.knowledge.connections.deciding(reasons, lacking)))
+        reason = strongest(shortage.reason for shortage in found)
+        return next(shortage for shortage in reversed(found) if shortage.reason == reason)
 
     def _missing_ack(self, commit: _Commit, voter: int) -> Reason | None:
         """Return the reason why the capture may lack the voter's acknowledgement of this entry, or None."""
@@ -411,7 +462,7 @@ class CommitRules(Group):
         pair = self.knowledge.pairs.of(commit.leader, voter)
         if pair is not None and pair.truncated_response is not None:
             return "cut_short"
-        if pair is not None and commit.term <= pair.forgotten_acks:
+        if self.knowledge.pairs.forgets if pair is None else commit.term <= pair.forgotten_acks:
             return "forgotten"
         connections, terms = self.knowledge.connections, self.knowledge.terms
         reason = connections.missing_responses(terms, voter, commit.leader, commit.term, commit.place)
@@ -425,7 +476,7 @@ class CommitRules(Group):
     def _exposed(self, step: Step, commit: _Commit, leadership: LeaderTerm | None, ends: int) -> None:
         tail = self._tails.get(commit.follower)
         if tail is None or leadership is None:
-            self.judge.skip(EXPOSED, "begun_midway")
+            self.judge.skip(EXPOSED, "earlier_history")
             return
         leader, term, last, place = tail
         if term >= commit.term or last <= ends or self._is_capped(commit.follower):
@@ -450,11 +501,33 @@ class CommitRules(Group):
         highest = self._highest
         if highest is None or highest[2] >= commit.term:
             return
+        if commit.log_index > highest[0]:
+            self.judge.later(partial(self._inherited, commit), commit.place)
         if commit.log_index >= highest[0]:
             self.judge.hold(FORWARD)
         elif self._behind != (commit.leader, commit.term):
             self._behind = commit.leader, commit.term
             self.judge.later(lambda: self._still_behind(commit, highest), commit.place, 2 * GRACE_NS)
+
+    def _inherited(self, commit: _Commit) -> None:
+        """Check that a follower that became leader had learned its first commit index from an earlier leader."""
+        knowledge, leader = self.knowledge, commit.leader
+        round_, earlier = knowledge.votes.round(leader, commit.term), knowledge.leader_terms.between(0, commit.term)
+        if round_ is None or round_.last is None or commit.log_index > round_.last[1] or not earlier:
+            return
+        previous, highest = earlier[0], max(leadership.commit for leadership in earlier)
+        sent = previous.sent.get(leader)
+        if sent is None or commit.log_index <= max(highest, sent.snapshot) or not knowledge.order.is_exact():
+            return
+        if previous.term != round_.last[0] or any(leadership.leader == leader for leadership in earlier):
+            return  # it may have followed an unseen leader, or committed entries itself
+        reason = knowledge.connections.missing_since(previous.leader, leader, sent.first, commit.place)
+        if not self.lacks_evidence(OWN_TERM, reason):
+            message = (
+                f"Leader {leader} began term {commit.term} with commit index {commit.log_index}, an entry of an "
+                f"earlier term, but its predecessors had only sent commit index {highest}."
+            )
+            self._find(OWN_TERM, commit, message, previous.last, sure=False, reason=reason)
 
     def _still_behind(self, commit: _Commit, highest: tuple[int, int, int, Place]) -> None:
         index, leader, term, place = highest
@@ -469,6 +542,16 @@ class CommitRules(Group):
                 f"{GRACE_NS // 10**9} s, but leader {leader} of term {term} had reached {index} (frame {place.frame})."
             )
             self._find(FORWARD, commit, message, place, sure=True)
+
+
+def _counted(leadership: LeaderTerm, ids: frozenset[int], basis: Basis) -> frozenset[int]:
+    """Return the servers whose acknowledgements count. Without a configuration, any follower may be a voter."""
+    return ids if basis == "configuration" else ids.union(leadership.sent, (leadership.leader,))
+
+
+def _is_with_entry(step: Step, index: int) -> bool:
+    sent = step.sent
+    return sent is not None and sent.highest < index and sent.highest <= sent.matched
 
 
 def _raises(commit: _Commit, lowest: int | None) -> str:

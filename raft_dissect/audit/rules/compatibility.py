@@ -30,6 +30,7 @@ READABLE = Rule(
     "Votes or acknowledgements are lost, which can prevent elections and commits.",
     fault="Incompatible wire formats",
 )
+_SHORT_REQUEST = table.REQUEST_VOTE, 32
 _CONSEQUENCES = {"refused": "it closes the connection", "read_beyond_end": "it reads past the end of the message"}
 
 
@@ -37,13 +38,15 @@ class CompatibilityRules(Group):
     steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
-        self._firsts: dict[tuple[int, ServerName, ServerName], Sighting] = {}  # by type, writer and reader
+        self._firsts: dict[tuple[int, ServerName], dict[ServerName, Sighting]] = {}  # by type and writer, then reader
 
     def message(self, step: Step) -> None:
-        if step.sender is not None and step.receiver is not None:
-            key = step.type, step.sender, step.receiver
-            if key not in self._firsts:
-                self._firsts[key] = Sighting(step.place)
+        length = step.message.preamble.header_length
+        is_risky = step.version or step.type == table.TIMEOUT_NOW or (step.type, length) == _SHORT_REQUEST
+        if is_risky and step.sender is not None and step.receiver is not None:
+            readers = self._firsts.setdefault((step.type, step.sender), {})
+            if step.receiver not in readers:
+                readers[step.receiver] = Sighting(step.place)
 
     def end(self, facts: ClusterFacts) -> None:
         identified = {server.name for server in facts.servers if server.releases}
@@ -60,7 +63,7 @@ class CompatibilityRules(Group):
 
     def _unreadable(self, pair: Incompatibility) -> None:
         types = (table.MESSAGE_NUMBERS[name] for name in pair.messages)
-        known = (self._firsts.get((type_, pair.writer, pair.reader)) for type_ in types)
+        known = (self._firsts.get((type_, pair.writer), {}).get(pair.reader) for type_ in types)
         places = sorted(seen.place for seen in known if seen is not None) or [pair.place]
         self.judge.find(
             READABLE,

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 from functools import partial
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
+from raft_dissect.audit.knowledge.electorate import BASES
+from raft_dissect.audit.knowledge.order import SLACK_NS
 from raft_dissect.audit.rule import Rule
 from raft_dissect.util.bounded import put, put_term
 from raft_dissect.util.quorum import majority
 from raft_dissect.values.steady import STEADY_FIELDS
 
 if TYPE_CHECKING:
-    from raft_dissect.audit.knowledge.votes import VoteResponse
+    from raft_dissect.audit.knowledge.coverage import Coverage
+    from raft_dissect.audit.knowledge.votes import Round, VoteResponse
     from raft_dissect.audit.step import Step
+    from raft_dissect.audit.verdicts import Reason
     from raft_dissect.values import Place
 
 ONE_LEADER = Rule(
@@ -36,10 +41,11 @@ MAJORITY = Rule(
     "error",
     "A server becomes leader only after a majority of the voters, itself included, voted for it in that term.",
     "Raft 5.2",
-    "The configuration, and all messages from the voters to the leader. Without a configuration, the recipients of "
-    "its vote requests count as the voters, and the finding is a suspect.",
-    "Skipped unless the connections from all voters without a vote were captured throughout. A vote captured after "
-    "the leader's first AppendEntries to that voter is not counted.",
+    "The voters, and their responses to the leader. If the voters come from vote requests or a member list, the "
+    "finding is a suspect: more voters could be outside the capture.",
+    "A vote counts as missing if the voter refused it, voted otherwise, or had its connection captured throughout. A "
+    "vote captured after the leader's first AppendEntries to that voter is not counted. A leader without an election "
+    "is reported if its connection to a voter was open since a lower term.",
     "Server 3 became leader of term 9 with only 2 of 5 votes (its own included).",
     "Another server can also win the term, and the two leaders can commit different data.",
     fault="Leader elected without a majority",
@@ -102,7 +108,7 @@ class LeaderRules(Group):
         heartbeat = self.knowledge.timers.shortest_ns()
         elapsed = 0 if seen is None else step.place.time_ns - seen[1].time_ns
         if seen is None or not heartbeat or elapsed < 0:
-            self.judge.skip(STEPS, "begun_midway")
+            self.judge.skip(STEPS, "earlier_history" if seen is None else "unknown_timers")
             return
         before, place = seen
         if self.judge.holds(STEPS, term - before <= (elapsed // heartbeat + 2) * (len(self._seen) + _SERVERS)):
@@ -125,7 +131,8 @@ class LeaderRules(Group):
         first = self._leaders.get(term)
         if first is None:
             put_term(self._leaders, term, leader)
-            self.judge.later(partial(self._elected, leader, term, step.place), step.place, 2 * GRACE_NS)
+            end = max(step.fields.get("prev_log_index", 0), self.knowledge.leader_terms.end)
+            self.judge.later(partial(self._elected, leader, term, step.place, end), step.place, 2 * GRACE_NS)
         if first is None or first == leader:
             self.judge.hold(ONE_LEADER)
             return
@@ -146,54 +153,99 @@ class LeaderRules(Group):
     install_snapshot = append_entries
     timeout_now = append_entries
 
-    def _elected(self, leader: int, term: int, place: Place) -> None:
+    def _is_unelected(self, leader: int, term: int, place: Place, end: int) -> bool:
+        """Report a leader that did not ask a voter to which it was connected throughout, and return whether it is one.
+
+        `end` is the highest index that the leader can have had.
+        """
+        knowledge = self.knowledge
+        silent = [
+            coverage
+            for coverage in knowledge.connections.of(leader)
+            if _lacks_request(coverage, term, place) and knowledge.electorate.is_voter(coverage.receiver or 0, end)
+        ]
+        if not silent or knowledge.votes.forgotten(term):
+            return False
+        coverage = max(silent, key=attrgetter("highest_term"))
+        reason: Reason | None = None if coverage.highest_term >= term else "capture_end"
+        if knowledge.connections.excuses(reason):
+            return False
+        message = (
+            f"Server {leader} acted as leader of term {term} without an election: it never asked voter "
+            f"{coverage.receiver} for its vote."
+        )
+        subject = Subject(leader, None, term)
+        self.judge_for(reason).find(MAJORITY, place, message, subject, sure=coverage.unbroken, about=term)
+        return True
+
+    def _elected(self, leader: int, term: int, place: Place, end: int) -> None:
         round_ = self.knowledge.votes.round(leader, term)
         last = None if round_ is None else round_.last
+        if round_ is None and self._is_unelected(leader, term, place, end):
+            return
         if round_ is None or last is None:
-            self.judge.skip_all("begun_midway" if round_ is None else "cut_short", MAJORITY, COMPLETE)
+            self.judge.skip_all("earlier_history" if round_ is None else "cut_short", MAJORITY, COMPLETE)
         else:
             leadership = self.knowledge.leader_terms.of(leader, term)
             sure = round_.sure and leadership is not None and leadership.sure
-            self._majority(leader, term, place, last[1], round_.first, sure)
+            self._majority(round_, place, last[1], sure)
             self._complete(leader, term, place, last, round_.first, sure)
 
-    def _majority(self, leader: int, term: int, place: Place, end: int, requested_at: Place, sure: bool) -> None:
-        known = self.knowledge.configurations.voters(end)
-        voters = known or self.knowledge.votes.electorate(leader, term)
-        if not voters:
+    def _majority(self, round_: Round, place: Place, end: int, sure: bool) -> None:
+        knowledge, leader, term = self.knowledge, round_.candidate, round_.term
+        found = knowledge.electorate.of_round(round_)
+        if found is None:
             self.judge.skip(MAJORITY, "unknown_voters")
             return
-        votes, connections = self.knowledge.votes, self.knowledge.connections
-        grants = [(voter, votes.grants(leader, voter, term)) for voter in voters]
-        silent = [voter for voter, grant in grants if grant is None and voter != leader]
-        late = [grant for _, grant in grants if grant is not None and self._is_late(grant)]
-        granted = len(voters) - len(silent) - len(late)
-        if self.judge.holds(MAJORITY, granted >= majority(len(voters))):
+        voters, silent = found
+        size = len(voters.ids) + silent
+        needed = majority(size)
+        # Roles may have changed since a list was made, so every server that was asked counts.
+        others = (voters.ids | knowledge.electorate.polled(end) if voters.basis == "list" else voters.ids) - {leader}
+        grants = {voter: knowledge.votes.grants(leader, voter, term) for voter in others}
+        own = leader in voters.ids or voters.basis != "configuration"
+        in_time = [grant for grant in grants.values() if grant is not None and not self._is_late(grant, SLACK_NS)]
+        granted = own + len(in_time)
+        is_clear = granted < needed
+        if not is_clear and knowledge.order.is_exact():
+            granted -= sum(self._is_late(grant, 0) for grant in in_time)
+        if self.judge.holds(MAJORITY, granted >= needed):
             return
-        since = min(requested_at, place)
-        unseen = connections.missing_from_any(
-            [id_ for id_ in silent if not connections.apart(leader, id_, since)], leader, since, place
-        )
-        if self.judge.skips(MAJORITY, "forgotten" if votes.forgotten(term) else unseen):
+        since = min(round_.first, place)
+        reasons = [self._missing_vote(round_, voter, since, place) for voter, grant in grants.items() if grant is None]
+        unidentified = any(each.voted for each in knowledge.connections.unidentified())
+        reasons += ["unknown_server" if unidentified else "capture_end"] * silent
+        reason = knowledge.connections.deciding(reasons, needed - granted)
+        if round_.first > place and voters.basis != "configuration":
+            reason = "earlier_history"  # only delayed requests of the election were captured
+        if self.lacks_evidence(MAJORITY, "forgotten" if knowledge.votes.forgotten(term) else reason):
             return
-        self.judge.find(
+        source = "" if voters.basis == "configuration" else f" The voters are taken from {BASES[voters.basis]}."
+        self.judge_for(reason).find(
             MAJORITY,
             place,
-            f"Server {leader} became leader of term {term} with only {granted} of {len(voters)} votes (its own "
-            "included).",
+            f"Server {leader} became leader of term {term} with only {granted} of {size} votes (its own "
+            f"included).{source}",
             Subject(leader, None, term),
-            sure=sure and bool(known),
-            evidence=(requested_at,),
+            sure=sure and is_clear and voters.basis == "configuration",
+            evidence=(round_.first,),
             about=term,
         )
 
-    def _is_late(self, grant: VoteResponse) -> bool:
+    def _missing_vote(self, round_: Round, voter: int, since: Place, until: Place) -> Reason | None:
+        """Return the reason why the capture may lack a voter's grant, or None."""
+        connections, leader = self.knowledge.connections, round_.candidate
+        if self.knowledge.votes.withheld(leader, voter, round_.term) or connections.apart(leader, voter, since):
+            return None
+        return connections.missing_from_any((voter,), leader, since, until)
+
+    def _is_late(self, grant: VoteResponse, slack_ns: int) -> bool:
         """Whether the vote was granted only after the leader's first message to that voter."""
         leader, voter = grant.candidate, grant.voter
         sent = self.knowledge.leader_terms.sent(leader, voter, grant.term)
         if sent is None or grant.place <= sent.first:
             return False
-        return self.knowledge.order.is_too_late(grant.place, sent.first, leader, voter)
+        return self.knowledge.order.is_too_late(grant.place, sent.first, leader, voter, slack_ns)
 
     def _complete(
         self, leader: int, term: int, place: Place, last: tuple[int, int], requested_at: Place, sure: bool
@@ -217,3 +269,12 @@ class LeaderRules(Group):
             evidence=(requested_at, committed.place),
             about=term,
         )
+
+
+def _lacks_request(coverage: Coverage, term: int, place: Place) -> bool:
+    """Whether a connection was open from a lower term until `place`, and carried no real vote request of `term`."""
+    if coverage.lowest_term is None or coverage.lowest_term >= term or coverage.lowest_place > place:
+        return False
+    if coverage.lost is not None or coverage.forgets_requests or (coverage.end is not None and coverage.end < place):
+        return False
+    return all(request is not None and (request.term != term or request.pre_vote) for request in coverage.vote_requests)

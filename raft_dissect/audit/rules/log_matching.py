@@ -48,8 +48,8 @@ PREVIOUS = Rule(
     "LM-03",
     "prev_log_term matches the entry at prev_log_index",
     "error",
-    "prev_log_term is the term of the entry that this leader sent at prev_log_index, or that was committed there in "
-    "its term or earlier.",
+    "prev_log_term is the term of the entry that this leader sent at prev_log_index or named in its vote request, "
+    "or that was committed there in its term or earlier.",
     "Raft 5.3",
     "The entry at prev_log_index, either sent by the same leader or committed.",
     "Entries from other leaders may have been overwritten. They count only once committed, and only against leaders "
@@ -160,9 +160,13 @@ class LogMatchingRules(Group):
         committed = self.knowledge.log.committed(index) if known is None else None
         if committed is not None and committed.leader_term <= step.term:
             known = committed.term
+        elif known is None:
+            committed, round_ = None, self.knowledge.votes.round(step.sender or 0, step.term)
+            if round_ is not None and round_.last is not None and round_.last[1] == index:
+                known = round_.last[0]
         if known is None:
             forgotten = index <= max(self.knowledge.log.forgotten, self.knowledge.log.committed_forgotten)
-            self.judge.skip(PREVIOUS, "forgotten" if forgotten else "begun_midway")
+            self.judge.skip(PREVIOUS, "forgotten" if forgotten else "earlier_history")
             if leadership is not None:
                 self._own(step, leadership, index, term)
         elif known == term:

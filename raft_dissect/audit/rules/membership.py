@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.rule import Rule
-from raft_dissect.audit.words import receiver_of
+from raft_dissect.audit.words import receiver_of, servers_by_id
 from raft_dissect.cluster.servers.addresses import with_unroutable_address
 from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.bounded import put
@@ -46,7 +46,8 @@ ONE_AT_A_TIME = Rule(
     "error",
     "Each configuration differs from the previous one by one added spare, one removed server, or one changed role.",
     "thesis 4.1; C-Raft adds servers as spares",
-    "Both changes and all entries between them, from one leader in one term.",
+    "Both changes and all entries between them, from one leader in one term. The first change is compared with the "
+    "vote requests under the bootstrap configuration; added voters then make the finding a suspect.",
     "The configuration at index 1 has no predecessor. A recovery configuration (term 1, a single voter) is skipped. "
     "Adding a server with a role other than spare is only a warning.",
     "Leader 1 sent a configuration at index 41 with several changes since index 30: server 4 added as spare, server 2 "
@@ -232,7 +233,8 @@ class MembershipRules(Group):
         if change.term == change.leader_term:
             self._is_committed(change.step, leadership, change.log_index, before, reason)
         if reason is not None:
-            self.judge.skip(ONE_AT_A_TIME, reason)
+            if not self._differs_from_bootstrap(change):
+                self.judge.skip(ONE_AT_A_TIME, reason)
         elif before is not None:
             self._differs(change, before)
 
@@ -243,11 +245,11 @@ class MembershipRules(Group):
             term = leadership.terms.get(earlier)
             entry = None if term is None else log.entry(earlier, term)
             if entry is None or entry.type is None:
-                return None, "begun_midway"
+                return None, "earlier_history"
             if entry.type == table.CHANGE:
                 found = self.knowledge.configurations.entry(earlier, entry.term)
                 return found, None if found is not None else "cut_short"
-        return None, "begun_midway" if index <= _MAX_SEARCHED else "forgotten"
+        return None, "earlier_history" if index <= _MAX_SEARCHED else "forgotten"
 
     def _is_committed(
         self, step: Step, leadership: LeaderTerm, index: int, before: Configuration | None, reason: Reason | None
@@ -279,6 +281,34 @@ class MembershipRules(Group):
         else:
             self.judge.hold(COMMITTED_FIRST)
 
+    def _differs_from_bootstrap(self, change: _Change) -> bool:
+        """Compare the first change with the voters of the first election. Return whether they differ too much."""
+        electorate, index = self.knowledge.electorate, change.log_index - 1
+        before = electorate.voters(index, change.step.place.time_ns)
+        if before is None or before.basis != "requests" or not electorate.is_bootstrap(index) or change.term == 1:
+            return False
+        voters = frozenset(server.id for server in change.servers if server.role == table.VOTER)
+        removed, added = before.ids - voters, voters - before.ids
+        if len(removed) + len(added) < 2 or (len(removed) < 2 and not self._were_absent(added, change)):
+            return False
+        self.judge.find(
+            ONE_AT_A_TIME,
+            change.step.place,
+            f"Leader {change.leader} sent a configuration at index {change.log_index} whose voters are "
+            f"{servers_by_id(voters)}, but the vote requests before it show {servers_by_id(before.ids)}.",
+            Subject(change.leader, None, change.leader_term, change.log_index),
+            sure=change.step.sure and len(removed) > 1,
+            about=(change.log_index, change.term),
+        )
+        return True
+
+    def _were_absent(self, servers: frozenset[int], change: _Change) -> bool:
+        """Whether the servers may have been non-voters: the leader's traffic is visible, and it did not ask them."""
+        electorate, index, now_ns = self.knowledge.electorate, change.log_index - 1, change.step.place.time_ns
+        passed_over = [server for server in servers if electorate.against(server, index, now_ns) is not None]
+        # One voter can have been down since bootstrap.
+        return self.knowledge.connections.is_clean and (len(passed_over) == len(servers) or len(servers) > 1)
+
     def _differs(self, change: _Change, before: Configuration) -> None:
         step, servers = change.step, change.servers
         differences = _differences(before.servers, servers)
@@ -289,7 +319,7 @@ class MembershipRules(Group):
             self.judge.hold(ONE_AT_A_TIME)
             return
         elif change.term == 1 and sum(server.role == table.VOTER for server in servers) == 1:
-            self.judge.skip(ONE_AT_A_TIME, "begun_midway")
+            self.judge.skip(ONE_AT_A_TIME, "earlier_history")
             return
         else:
             what = f"with several changes since index {before.conf_index}"
@@ -385,7 +415,7 @@ class MembershipRules(Group):
         term = leadership.terms.get(sent.matched + 1)
         entry = None if term is None else self.knowledge.log.entry(sent.matched + 1, term)
         if entry is None:
-            self.judge.skip(CAUGHT_UP, "begun_midway")
+            self.judge.skip(CAUGHT_UP, "earlier_history")
         elif change.step.message.first.time_ns - entry.place.time_ns <= 3 * timeout + _LATE_NS:
             self.judge.hold(CAUGHT_UP)
         else:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.durable import VERIFYING
+from raft_dissect.audit.knowledge.log_ends import WINDOW
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import receiver_of
 from raft_dissect.cluster.leadership.terms import FROM_LEADERS
@@ -17,6 +18,7 @@ from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values.steady import STEADY_FIELDS
 
 if TYPE_CHECKING:
+    from raft_dissect.audit.knowledge import Floor
     from raft_dissect.audit.knowledge.coverage import Coverage, Peak
     from raft_dissect.audit.knowledge.votes import VoteRequest
     from raft_dissect.audit.step import Step
@@ -31,7 +33,7 @@ TERM = Rule(
     "Raft 5.1, figure 2",
     "Two messages on one connection.",
     "Only messages on one connection are compared, because different connections are unordered and queued messages "
-    "can be seconds late. Pre-votes and their responses carry a future term, and are ignored.",
+    "can be seconds late. A pre-vote carries the next term, and its response is ignored.",
     "Server 2 sent term 4 after term 5 on the same connection.",
     "A server that loses its term can vote twice, so two leaders can commit different data.",
     fault="Term decreased",
@@ -53,11 +55,12 @@ APPEND_ONLY = Rule(
     "MON-03",
     "A leader only appends to its log",
     "error",
-    "Within its term, a leader never changes the term of an index. The last index in its TimeoutNow agrees with the "
-    "AppendEntries before and after it.",
+    "Within its term, a leader never changes the term of an index. Its log never ends below its vote request or an "
+    "earlier AppendEntries, and its TimeoutNow agrees with the AppendEntries around it.",
     "Raft 5.3: Leader Append-Only",
     "The same index twice from one leader in one term, or entries and TimeoutNow on one connection.",
-    "Indexes are compared within one leader's term, so packet order does not matter.",
+    "Indexes are compared within one leader's term, so packet order does not matter. AppendEntries shows the end of "
+    "the log only in releases without flow control.",
     "Leader 1 of term 3 sent entry 40 first with term 2 and then with term 3.",
     "Followers keep different entries at the same index, so databases diverge.",
     ("EL-01",),
@@ -68,7 +71,7 @@ DURABLE = Rule(
     "Persistent state survives restarts",
     "error",
     "A server's term does not decrease across a restart. The last index in its vote requests and rejections covers "
-    "every committed entry that it acknowledged.",
+    "every entry that it acknowledged, unless a later leader can have replaced that entry.",
     "Raft figure 2: persistent state",
     "A restart proven by closed and new connections, with messages before and after it; or acknowledgements followed "
     "by RequestVote or a rejection.",
@@ -89,7 +92,8 @@ MATCHED = Rule(
     "Raft 5.3",
     "Two acknowledgements in one term on one connection, and all requests to the follower in that term.",
     "cowsql acknowledges the index that each request verified, so a lower one can be valid. So is 0, its response to "
-    "a snapshot that it already has. An error only for releases that acknowledge verified entries alone.",
+    "a snapshot that it already has. A violation for cowsql/raft since v0.20.0, and for entries "
+    "of the current term.",
     "Server 2 acknowledged index 40 in term 3, after index 44 (frame 881).",
     "The leader may have counted a replica that does not exist, so committed entries can be lost.",
     ("REPL-05", "MON-04"),
@@ -140,13 +144,18 @@ class MonotonicityRules(Group):
 
     def message(self, step: Step) -> None:
         coverage = step.coverage
-        if step.sender is None or step.term is None or not step.real or not coverage.messages:
+        if step.sender is None or step.term is None or not coverage.messages:
+            return
+        is_pre_vote = step.vote_request is not None and step.vote_request.pre_vote
+        if not step.real and not is_pre_vote:
             return
         rule = LOSES_LEADERSHIP if step.type in FROM_LEADERS else TERM
-        if step.term >= coverage.highest_term:
+        if step.term - is_pre_vote >= coverage.highest_term:
             self.judge.hold(rule)
             return
         what = f"sent {step.message.name} of term {step.term}" if rule is not TERM else f"sent term {step.term}"
+        if is_pre_vote:
+            what = f"requested a pre-vote for term {step.term}"
         self.judge.find(
             rule,
             step.place,
@@ -160,6 +169,8 @@ class MonotonicityRules(Group):
         if step.sender is None:
             return
         self._commit(step)
+        if step.ends is not None and step.ends < step.coverage.ends.index:
+            self._shrinks(step, step.ends)
         if step.entries:
             self._entries(step)
         if step.coverage.number in self._timeouts:
@@ -169,12 +180,18 @@ class MonotonicityRules(Group):
         if step.sender is None:
             return
         self._accepts(step)
-        if step.fields.get("rejected"):
+        rejected = step.fields.get("rejected")
+        if rejected and not self._rejects_acknowledged(step, rejected):
             self._check_rejection(step)
 
     def request_vote(self, step: Step) -> None:
         request = step.vote_request
-        if request is None or not step.real:
+        if request is None or step.idle:
+            return
+        if request.pre_vote:
+            floor = self._floor(request)  # now, because the log can grow again within the term
+            if floor is not None:
+                self.judge.later(partial(self._has_acknowledged, request, floor), request.place)
             return
         if request.last is not None and request.last[1] <= 1:
             put(self._empty_candidates, request.candidate, request.place)
@@ -229,11 +246,16 @@ class MonotonicityRules(Group):
             self.judge.skip(DURABLE, "cut_short")
             return
         known = self.knowledge.durable.has(request.candidate, request.term)
-        if known is None or request.candidate in self._recreated:
+        if request.candidate in self._recreated:
+            return
+        if known is None or _extends(request.last, known[0].position):
+            floor = self._floor(request)
+            if floor is not None:
+                self._has_acknowledged(request, floor)
+            elif known is not None:
+                self.judge.hold(DURABLE)
             return
         committed, acknowledged = known
-        if self.judge.holds(DURABLE, request.last >= committed.position):
-            return
         self.judge.find(
             DURABLE,
             request.place,
@@ -245,6 +267,53 @@ class MonotonicityRules(Group):
             evidence=(acknowledged.place, committed.place),
             about=request.term,
         )
+
+    def _floor(self, request: VoteRequest) -> Floor | None:
+        return self.knowledge.least_last(
+            request.candidate, request.term, request.pre_vote, request.coverage, request.place
+        )
+
+    def _has_acknowledged(self, request: VoteRequest, floor: Floor) -> None:
+        """Check that a candidate has the last entry that it acknowledged, committed or not."""
+        candidate, last = request.candidate, request.last
+        if last is None or candidate in self._recreated:
+            return
+        if not self.judge.holds(DURABLE, _extends(last, floor.position)):
+            self.judge.find(
+                DURABLE,
+                request.place,
+                f"Server {candidate} requested {'pre-' if request.pre_vote else ''}votes in term {request.term} with a "
+                f"log that ends at entry {last[1]} of term {last[0]}, but it had acknowledged entry "
+                f"{floor.position[1]} of term {floor.position[0]} (frame {floor.place.frame}).",
+                Subject(candidate, None, request.term, floor.position[1]),
+                sure=request.sure and floor.sure,
+                evidence=(floor.place,),
+                about=request.term,
+            )
+
+    def _rejects_acknowledged(self, step: Step, rejected: int) -> bool:
+        """Report the rejection of the entry of this term that was last acknowledged on the same connection."""
+        matched, leadership = step.coverage.matched, step.leadership
+        if leadership is None or step.sent is None or (matched.term, matched.index) != (step.term, rejected):
+            return False
+        if step.sent.snapshot >= 0 or rejected > step.sent.end or leadership.terms.get(rejected) != step.term:
+            return False
+        if not self._is_verified(step):
+            return False
+        text = (
+            f"Server {step.sender} rejected index {rejected} in term {step.term}, after acknowledging that entry "
+            f"(frame {matched.place.frame})."
+        )
+        self.judge.find(
+            DURABLE,
+            step.place,
+            text,
+            step.subject(rejected),
+            sure=step.sure,
+            evidence=(matched.place,),
+            about=step.term,
+        )
+        return True
 
     def _check_rejection(self, step: Step) -> None:
         """Check that a rejection's last_log_index covers the committed entries acknowledged in this term."""
@@ -285,9 +354,20 @@ class MonotonicityRules(Group):
         if last >= matched.index or not last:
             self.judge.hold(MATCHED)
         else:
-            self.judge.later(partial(self._matches_less, step, last, matched.index, matched.place), step.place)
+            check = partial(self._matches_less, step, last, matched.index, matched.place, self._is_verified(step))
+            self.judge.later(check, step.place)
 
-    def _matches_less(self, step: Step, last: int, matched: int, place: Place) -> None:
+    def _is_verified(self, step: Step) -> bool:
+        """Whether the highest acknowledgement on this connection was for the leader's entry, not for an old tail."""
+        if step.layouts and step.layouts <= VERIFYING:
+            return True
+        index, leadership = step.coverage.matched.index, step.leadership
+        known = self.knowledge.durable.acknowledged(step.sender or 0, step.term or 0)
+        is_own = leadership is not None and leadership.terms.get(index) == step.term
+        return is_own and known is not None and known.log_index >= index
+
+    def _matches_less(self, step: Step, last: int, matched: int, place: Place, lost: bool) -> None:
+        """`lost` means that the higher acknowledgement was verified, so the lower one is an error."""
         sender, receiver, term = step.sender, step.receiver, step.term
         sent = self.knowledge.leader_terms.sent(receiver, sender, term)
         if sender is None or receiver is None or term is None or sent is None:
@@ -303,14 +383,13 @@ class MonotonicityRules(Group):
         whole = connections.missing_in_term(self.knowledge.terms, receiver, sender, term, step.place) is None
         reason = None if whole else connections.missing_since(receiver, sender, reached or step.place, step.place)
         if not whole and place.time_ns - sent.first.time_ns < _IN_FLIGHT_NS:
-            reason = "begun_midway"  # the request may predate the capture
-        if reason is not None or again is None:
+            reason = "earlier_history"  # the request may predate the capture
+        if again is None:
             self.judge.skip(MATCHED, reason or "forgotten")
             return
-        committed = self.knowledge.log.committed_before(term + 1)
-        verified = bool(step.layouts) and step.layouts <= VERIFYING
-        lost = verified and committed is not None and last < min(matched, committed.log_index)
-        self.judge.find(
+        if self.lacks_evidence(MATCHED, reason) if lost else self.judge.skips(MATCHED, reason):
+            return
+        self.judge_for(reason).find(
             MATCHED,
             step.place,
             f"Server {sender} acknowledged index {last} in term {term}, after index {matched} (frame {place.frame}).",
@@ -341,6 +420,8 @@ class MonotonicityRules(Group):
         if not step.whole or not step.consistent or step.sender is None or step.term is None:
             return  # LM-02 reports terms that are out of order
         leadership = step.leadership
+        if leadership is None or leadership.own is None:
+            self._keeps_elected_log(step, step.sender, step.term)
         if leadership is None:
             return
         if all(leadership.terms.missing(*run) >= 0 for run in step.runs):
@@ -359,6 +440,39 @@ class MonotonicityRules(Group):
                 sure=step.sure,
                 about=index,
             )
+
+    def _keeps_elected_log(self, step: Step, leader: int, term: int) -> None:
+        """Check that a leader's first own entry follows the last entry of its vote request."""
+        round_ = self.knowledge.votes.round(leader, term)
+        first = next((first for first, _, entry_term in step.runs if entry_term == term), None)
+        if round_ is None or round_.last is None or first is None:
+            return
+        if not self.judge.holds(APPEND_ONLY, first > round_.last[1]):
+            self.judge.find(
+                APPEND_ONLY,
+                step.place,
+                f"Leader {leader} of term {term} appended entry {first}, but was elected with a log that ends at entry "
+                f"{round_.last[1]} (frame {round_.first.frame}).",
+                step.subject(first)._replace(peer=None),
+                sure=step.sure and round_.sure,
+                evidence=(round_.first,),
+                about=term,
+            )
+
+    def _shrinks(self, step: Step, ends: int) -> None:
+        """Check a request that ends below an earlier one on its connection."""
+        before, sent = step.coverage.ends, step.sent
+        if before.term != step.term or sent is None or sent.snapshot >= 0 or step.fields["n_entries"] >= WINDOW:
+            return
+        pair = self.knowledge.pairs.of(step.sender or 0, step.receiver or 0)
+        if pair is None or step.term in pair.refusals:
+            return  # other implementations may probe without entries
+        if step.consistent and self.knowledge.log_ends.sends_all(step):
+            what = (
+                f"sent AppendEntries in term {step.term} that shows its log to end at index {ends}, after sending "
+                f"index {before.index}"
+            )
+            self._report_decrease(APPEND_ONLY, step, ends, before, what)
 
     def _ends_before(self, step: Step) -> None:
         """Check that the leader's log does not end below the last index of its earlier TimeoutNow."""
@@ -391,3 +505,8 @@ class MonotonicityRules(Group):
             self._report_decrease(
                 APPEND_ONLY, step, last, ends, f"sent TimeoutNow with last index {last} in term {step.term}, {sent}"
             )
+
+
+def _extends(last: tuple[int, int], entry: tuple[int, int]) -> bool:
+    """Whether a log that ends with `last` can contain `entry`. Both are (term, index)."""
+    return last == entry or (last[1] > entry[1] and last[0] >= entry[0])

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
+from raft_dissect.audit.knowledge.pairs import MAX_PAIRS
 from raft_dissect.audit.rule import Rule
 from raft_dissect.util.bounded import MAX_ITEMS, put
 from raft_dissect.util.units import NEVER_NS, SECOND_NS
@@ -15,6 +16,7 @@ from raft_dissect.wire import table
 if TYPE_CHECKING:
     from raft_dissect.audit.knowledge.configurations import Configuration
     from raft_dissect.audit.knowledge.coverage import Coverage
+    from raft_dissect.audit.knowledge.leader_terms import SentState
     from raft_dissect.audit.step import Step
     from raft_dissect.values import Place
 
@@ -84,6 +86,21 @@ WINDOW = Rule(
     "No data loss. A slow follower can use a lot of memory.",
     fault="More than 32 entries in flight",
 )
+CONTIGUOUS = Rule(
+    "REPL-12",
+    "A leader skips no entries",
+    "error",
+    "prev_log_index does not exceed the highest index that the leader has sent to the follower, or that the follower "
+    "has acknowledged, or that is committed.",
+    "Raft 5.3: nextIndex rises only with requests and responses",
+    "Two AppendEntries of one term on one connection, and the follower's responses, without missing packets.",
+    "A request that fails inside its sender leaves the same gap, so the finding is always a suspect. canonical/raft "
+    "probes for a snapshot with a heartbeat at its last index, so its heartbeats are not checked.",
+    "Leader 1 sent prev_log_index 45 to server 2 in term 3, but had only sent it entries up to 40.",
+    "No data loss. The follower rejects the request, and replication starts over.",
+    fault="Leader skipped entries",
+)
+
 _REJECTIONS = 10
 _RESENT = 5
 _MIN_STALLED_RESULTS = 5
@@ -181,6 +198,8 @@ class ReplicationRules(Group):
             return
         if state.rejected_index:
             self._repeated(step, state)
+        if step.sent is not None:
+            self._contiguous(step, step.sent)
         if step.fields["n_entries"]:
             self._progress(step, state)
             if step.sender in self._cowsql:
@@ -217,7 +236,8 @@ class ReplicationRules(Group):
         state = self._followers.get((leader, follower))
         if state is None or state.term < term:
             state = _FollowerState(term)
-            put(self._followers, (leader, follower), state)
+            self._followers.pop((leader, follower), None)
+            put(self._followers, (leader, follower), state, MAX_PAIRS)
         return state if state.term == term else None
 
     # Requests
@@ -259,6 +279,29 @@ class ReplicationRules(Group):
             about=(step.term, index),
         )
 
+    def _contiguous(self, step: Step, sent: SentState) -> None:
+        fields, coverage = step.fields, step.coverage
+        index = fields["prev_log_index"]
+        if index <= sent.end or index <= max(sent.snapshot, sent.matched, fields["leader_commit"]):
+            self.judge.hold(CONTIGUOUS)
+        elif coverage.ends.term != step.term or not (fields["n_entries"] or step.sender in self._cowsql):
+            return
+        elif sent.last_response is None or not coverage.from_start:
+            self.judge.skip(CONTIGUOUS, "other_direction" if coverage.from_start else "begun_midway")
+        elif not self.knowledge.order.is_exact():
+            self.judge.skip(CONTIGUOUS, "gap")
+        else:
+            self.judge.find(
+                CONTIGUOUS,
+                step.place,
+                f"Leader {step.sender} sent prev_log_index {index} to server {step.receiver} in term {step.term}, but "
+                f"had only sent it entries up to {sent.highest}.",
+                step.subject(index),
+                sure=False,
+                evidence=(sent.end_place,),
+                about=step.term,
+            )
+
     def _progress(self, step: Step, state: _FollowerState) -> None:
         index, entries = step.fields["prev_log_index"], step.fields["n_entries"]
         if state.resent != (index, entries) or state.first is None:
@@ -286,7 +329,7 @@ class ReplicationRules(Group):
         assert follower is not None
         acknowledged = max(state.acknowledged, self._acked(leader, follower, term))
         if state.acknowledged < 0:
-            self.judge.skip(WINDOW, "begun_midway")
+            self.judge.skip(WINDOW, "earlier_history")
         elif ends - acknowledged <= _WINDOW:
             self.judge.hold(WINDOW)
         elif len(state.beyond) == _MAX_EXCESS:

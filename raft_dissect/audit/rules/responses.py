@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
+from raft_dissect.audit.knowledge.pairs import MAX_PAIRS
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.verdicts import NO_DEFECT
 from raft_dissect.util.bounded import put
@@ -14,6 +15,7 @@ from raft_dissect.util.units import duration
 from raft_dissect.values import Place
 from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire import table
+from raft_dissect.wire.releases import COWSQL, Versions, layouts_of
 
 if TYPE_CHECKING:
     from raft_dissect.audit.knowledge.leader_terms import LeaderTerm, SentState
@@ -30,7 +32,7 @@ REQUESTED = Rule(
     "Raft 5.3; observed in all releases",
     "A rejection, and all connections from the leader to the follower.",
     "A request can be captured after its response, so the verdict is deferred. The rule is skipped if requests may be "
-    "missing.",
+    "missing. A violation once the follower has responded in the term, when no older request can be pending.",
     "Server 3 rejected index 40, which leader 1 never sent to it.",
     "Replication to the follower can stall, leaving new entries with one replica fewer.",
     fault="Follower rejected an index that was not sent",
@@ -72,7 +74,8 @@ CHECKED = Rule(
     "Responses, and all requests from the leader to the follower in that term.",
     "The verdict is deferred to allow for late packets. If a request may be missing, the finding is a suspect, and is "
     "reported only if the leader's later requests end below the acknowledged index. canonical/raft, and cowsql/raft "
-    "before v0.20.0, acknowledge their last index whether or not it was verified (B1).",
+    "before v0.20.0, acknowledge their last index whether or not it was verified (B1). Releases before "
+    "v0.18.0 and cowsql/raft v0.20.0 to v0.22.0 can report a finished write in a later term than its request.",
     "Server 2 acknowledged index 45 in term 3, but leader 1 had only sent it entries up to 40.",
     "The leader counts a replica that does not exist, so one more failure can lose committed entries.",
     fault="Follower acknowledged entries that were not sent",
@@ -93,6 +96,8 @@ RESPONDS = Rule(
 _COWSQL = 2
 """The preamble version of responses and votes in cowsql/raft v0.20.0 and later."""
 
+_MATCHING = layouts_of(Versions(COWSQL, "v0.22.1"))
+"""The wire formats of cowsql/raft releases that are known to report a finished write only in its leader's term."""
 _ADDRESSES = 2**40
 """Indexes this large look like memory addresses."""
 
@@ -141,7 +146,8 @@ class ResponseRules(Group):
         state = self._followers.get((leader, follower))
         if state is None or state.term < term:
             state = _FollowerState(term)
-            put(self._followers, (leader, follower), state)
+            self._followers.pop((leader, follower), None)
+            put(self._followers, (leader, follower), state, MAX_PAIRS)
         if state.term == term and state.waiting is None:
             state.waiting = step
             self._wait(state, leader, follower)
@@ -168,7 +174,8 @@ class ResponseRules(Group):
             self.judge.hold(REQUESTED)
             self.judge.hold(STORED)
         else:
-            self.judge.later(lambda: self._check_unknown_index(step, leader, follower, rejected), step.place)
+            is_current = step.sent is not None and step.sent.last_response is not None
+            self.judge.later(partial(self._check_unknown_index, step, leader, follower, is_current), step.place)
         if step.sent is not None:
             self._hint(step, leader, follower, rejected, last)
         elif last:
@@ -180,7 +187,7 @@ class ResponseRules(Group):
         sent = self.knowledge.leader_terms.sent(leader, follower, step.term)
         request = None if sent is None else sent.previous.place(rejected)
         if sent is None or request is None or rejected == sent.snapshot:
-            self.judge.skip(HINT, "begun_midway")
+            self.judge.skip(HINT, "earlier_history")
             return
         old = step.version < _COWSQL
         self.judge.find(
@@ -214,8 +221,12 @@ class ResponseRules(Group):
             about="stale",
         )
 
-    def _check_unknown_index(self, step: Step, leader: int, follower: int, rejected: int) -> None:
-        """Run the deferred check of a rejected index that the leader was not known to have sent."""
+    def _check_unknown_index(self, step: Step, leader: int, follower: int, is_current: bool) -> None:
+        """Run the deferred check of a rejected index that the leader was not known to have sent.
+
+        `is_current` means that the follower has already responded in this term.
+        """
+        rejected = step.fields["rejected"]
         pair = self.knowledge.pairs.of(leader, follower)
         request = None if pair is None else pair.prev_indexes.place(rejected)
         if request is not None and not self._is_later(request, step):
@@ -223,10 +234,14 @@ class ResponseRules(Group):
             self.judge.hold(STORED)
             return
         reason = self._missing_requests(step, pair, leader, follower)
-        if reason is not None or pair is None:
+        entries_sent = None if pair is None else pair.entry_prev_indexes.place(rejected - 1)
+        connections = self.knowledge.connections
+        is_whole = all(coverage.from_start for coverage in connections.between(leader, follower))
+        is_fresh = is_current or (step.sent is not None and self.knowledge.from_bootstrap)
+        is_error = entries_sent is None and is_whole and bool(is_fresh)
+        if pair is None or (connections.excuses(reason) if is_error else reason is not None):
             self.judge.skip_all(reason or "other_direction", REQUESTED, STORED)
             return
-        entries_sent = pair.entry_prev_indexes.place(rejected - 1)
         if entries_sent is None:
             rule = REQUESTED
             message = f"Server {follower} rejected index {rejected}, which leader {leader} never sent to it."
@@ -238,7 +253,20 @@ class ResponseRules(Group):
                 f"(frame {entries_sent.frame}) and rejected index {rejected}."
             )
             self.judge.hold(REQUESTED)
-        self.judge.find(rule, step.place, message, step.subject(rejected), evidence=(entries_sent,), about=step.term)
+        is_clear = request is None or (
+            connections.is_clean and self.knowledge.order.is_too_late(request, step.place, follower, leader)
+        )
+        is_error = is_error and (is_clear or self.knowledge.order.is_exact())
+        self.judge_for(reason).find(
+            rule,
+            step.place,
+            message,
+            step.subject(rejected),
+            sure=is_clear and step.sure,
+            severity="error" if is_error else None,
+            evidence=(entries_sent,),
+            about=step.term,
+        )
 
     def _is_later(self, request: Place, step: Step) -> bool:
         """Whether `request` was certainly sent after the response `step`."""
@@ -262,6 +290,8 @@ class ResponseRules(Group):
         if step.sent is not None and last <= step.sent.highest:
             self.judge.hold(CHECKED)
         else:
+            if step.sent is not None:
+                self.knowledge.order.note_inversion(follower, leader)
             self.judge.later(partial(self._unchecked, step, leader, follower, term, last), step.place)
 
     def _unchecked(self, step: Step, leader: int, follower: int, term: int, last: int) -> None:
@@ -272,8 +302,7 @@ class ResponseRules(Group):
             self._acknowledges_early(step, sent, leader, follower, term, last)
             return
         if sent is None or pair is None:
-            # The response belongs to an earlier term's request, or to one that was not captured.
-            self.judge.skip(CHECKED, "other_direction")
+            self._without_request(step, leader, follower, term, last)
             return
         leadership, reason = (
             self.knowledge.leader_terms.of(leader, term),
@@ -284,19 +313,53 @@ class ResponseRules(Group):
             and _has_acked_own_term(step, leadership, pair, last)
             and self._ends_below_later(step, sent, last)
         )
-        if not behind and self.judge.skips(CHECKED, reason):
+        if not behind and self.lacks_evidence(CHECKED, reason):
             return
         old = step.version < _COWSQL
         message = (
             f"Server {follower} acknowledged index {last} in term {term}, but leader {leader} had only sent it "
             f"entries up to {end}."
         )
-        if old:
+        if old and not (leadership is not None and _has_acked_own_term(step, leadership, pair, last)):
             message += " Its release acknowledges its last index without verifying it."
         sure = reason is None and step.sure and leadership is not None and leadership.sure
-        self.judge.find(
+        self.judge_for(None if behind else reason).find(
             CHECKED, step.place, message, step.subject(last), sure=sure, evidence=(sent.end_place,), about=term
         )
+
+    def _without_request(self, step: Step, leader: int, follower: int, term: int, last: int) -> None:
+        """Check an acknowledgement in a term in which its receiver sent this server no request."""
+        knowledge = self.knowledge
+        pair, previous = knowledge.pairs.of(leader, follower), knowledge.leader_terms.previous(follower, term)
+        has_write = previous is not None and previous[0].leader == leader and _was_pending(previous[1], step, last)
+        reports_late = "features" not in step.fields or (step.version >= _COWSQL and not step.layouts <= _MATCHING)
+        if not last or (pair is not None and pair.empty_prefix_term is not None) or (has_write and reports_late):
+            self.judge.hold(CHECKED)  # it can belong to a request of an earlier term
+            return
+        if knowledge.snapshots.last(leader, follower) is not None and step.version >= _COWSQL:
+            self.judge.hold(CHECKED)  # B22
+            return
+        connections = knowledge.connections.between(leader, follower)
+        reason: Reason | None = "other_direction"
+        if connections:
+            first = min(coverage.first for coverage in connections)
+            reason = knowledge.connections.missing_since(leader, follower, first, step.place)
+        is_seen = knowledge.from_bootstrap or any(
+            coverage.lowest_term is not None and coverage.lowest_term < term for coverage in connections
+        )
+        if pair is not None and pair.truncated_request is not None:
+            reason = "cut_short"
+        elif connections and not is_seen:
+            reason = "earlier_history"
+        if not self.lacks_evidence(CHECKED, reason):
+            message = (
+                f"Server {follower} acknowledged index {last} in term {term}, but server {leader} sent it no request "
+                f"in that term."
+            )
+            sure = step.sure and all(coverage.from_start for coverage in connections)
+            self.judge_for(reason).find(
+                CHECKED, step.place, message, step.subject(last), sure=sure, about=term, cause=NO_DEFECT
+            )
 
     def _acknowledges_early(
         self, step: Step, sent: SentState, leader: int, follower: int, term: int, last: int
@@ -307,7 +370,12 @@ class ResponseRules(Group):
         # The follower may already have had an earlier leader's entry.
         own = leadership is not None and leadership.terms.get(last) == term
         late = first is not None and order.is_too_late(first, step.place, follower, leader)
-        if leadership is None or pair is None or first is None or not own or not late or last <= sent.snapshot:
+        is_early = late or (
+            first is not None
+            and order.is_too_late(first, step.place, follower, leader, 0)
+            and order.is_exact(follower, leader)
+        )
+        if leadership is None or pair is None or first is None or not own or not is_early or last <= sent.snapshot:
             self.judge.hold(CHECKED)
             return
         certain = self._missing_entries(step, pair, leader, follower, last) is None
@@ -319,7 +387,7 @@ class ResponseRules(Group):
             f"Server {follower} acknowledged index {last} in term {term} before leader {leader} sent that entry "
             f"(frame {first.frame}).",
             step.subject(last),
-            sure=certain and step.sure and leadership.sure,
+            sure=late and certain and step.sure and leadership.sure,
             evidence=(first,),
             about=term,
             cause=NO_DEFECT,  # defect B1 covers only entries that the follower already had
@@ -413,6 +481,11 @@ class ResponseRules(Group):
         if self.judge.skips(RESPONDS, connections.missing_since(follower, leader, step.place, until)):
             return
         self._report_late(step, follower, leader, GRACE_NS)
+
+
+def _was_pending(sent: SentState, step: Step, last: int) -> bool:
+    """Whether the write of entry `last` may have been unfinished before the response `step`."""
+    return sent.acknowledged is None or sent.acknowledged > step.place or sent.matched < max(last, sent.highest)
 
 
 def _has_acked_own_term(step: Step, leadership: LeaderTerm, pair: Pair, last: int) -> bool:

@@ -8,11 +8,14 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.rule import Rule
+from raft_dissect.audit.words import servers_by_id
 from raft_dissect.util.bounded import put
 from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from raft_dissect import wire
     from raft_dissect.audit.knowledge.leader_terms import LeaderTerm
     from raft_dissect.audit.knowledge.snapshots import SentSnapshot
@@ -41,7 +44,8 @@ SAME = Rule(
     "Raft 5.4.3: State Machine Safety",
     "Two InstallSnapshot messages from one leader with the same last_index and last_term, and the CRC-32 of their "
     "data.",
-    "Only fully captured snapshots from one leader are compared, since a leader stores each snapshot once.",
+    "Only fully captured snapshots from one leader are compared, since a leader stores each snapshot once. "
+    "Within one term, a difference is a violation.",
     "Leader 1 sent two different snapshots up to entry 40 of term 3 (the first in frame 881).",
     "Followers' databases diverge, and the data that clients read depends on which server is leader.",
     fault="Different snapshots for the same index",
@@ -56,6 +60,8 @@ class _Content(NamedTuple):
     size: int | None
     digest: int | None
     place: Place
+    term: int | None
+    """The term in which the leader sent it."""
 
 
 class SnapshotRules(Group):
@@ -114,7 +120,7 @@ class SnapshotRules(Group):
         index, term = step.fields["last_index"], step.fields["last_term"]
         known = self._term_at(leadership, index)
         if known is None:
-            self.judge.skip(CONTENT, "begun_midway")
+            self.judge.skip(CONTENT, "earlier_history")
         elif known == term:
             self.judge.hold(CONTENT)
         else:
@@ -150,8 +156,11 @@ class SnapshotRules(Group):
             entry = None if term is None else self.knowledge.log.entry(index, term)
             if changes:
                 self.judge.hold(CONTENT)
+            elif lacking := self._lacking_voters(servers, index, last):
+                how = f"whose configuration does not make {servers_by_id(lacking)} a voter, unlike the vote requests"
+                self._contradicts(step, how, "configuration")
             elif entry is None or entry.type in (None, table.CHANGE):
-                self.judge.skip(CONTENT, "begun_midway")
+                self.judge.skip(CONTENT, "earlier_history")
             else:
                 how = f"with conf_index {index}, which is not a configuration entry (frame {entry.place.frame})"
                 self._contradicts(step, how, "conf_index", entry.place)
@@ -159,6 +168,13 @@ class SnapshotRules(Group):
         what = "differs from" if wrong.conf_index == index else f"is from index {index}, before"
         how = f"whose configuration {what} the one at index {wrong.conf_index} (frame {wrong.place.frame})"
         self._contradicts(step, how, "configuration", wrong.place)
+
+    def _lacking_voters(self, servers: Iterable[wire.ConfigurationServer], index: int, last: int) -> frozenset[int]:
+        """Return the servers that voted under the bootstrap configuration, if a snapshot has that one without them."""
+        electorate = self.knowledge.electorate
+        if not electorate.is_bootstrap(1 if index == 1 else last):
+            return frozenset()
+        return electorate.polled(1).difference(server.id for server in servers if server.role == table.VOTER)
 
     def append_entries(self, step: Step) -> None:
         if step.sender is None or step.receiver is None or step.term is None:
@@ -189,7 +205,7 @@ class SnapshotRules(Group):
             return
         key = leader, step.fields["last_term"], step.fields["last_index"]
         digests = step.message.digests
-        found = _Content(step.message.payload_length, digests[0] if digests else None, step.place)
+        found = _Content(step.message.payload_length, digests[0] if digests else None, step.place, step.term)
         known = self._known.get(key)
         if known is None:
             put(self._known, key, found, _MAX_KNOWN)
@@ -204,6 +220,8 @@ class SnapshotRules(Group):
                 f"Leader {leader} sent two different snapshots up to entry {key[2]} of term {key[1]} (the first in "
                 f"frame {known.place.frame}).",
                 step.subject(key[2]),
+                sure=step.sure,
+                severity="error" if known.term == step.term else None,
                 evidence=(known.place,),
                 about=key,
             )

@@ -204,7 +204,7 @@ class SnapshotSendingRules(Group):
         hint = self._hints.get((follower, leader))
         if hint is None or hint.term != step.term:
             connections = self.knowledge.connections.between(follower, leader)
-            self.judge.skip(TRAILING, "begun_midway" if connections else "other_direction")
+            self.judge.skip(TRAILING, "earlier_history" if connections else "other_direction")
             return
         last = step.fields["last_index"]
         behind = last - hint.last

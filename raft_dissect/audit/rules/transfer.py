@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
+from raft_dissect.audit.knowledge.electorate import BASES, LIST_WAIT_NS
 from raft_dissect.audit.rule import Rule
+from raft_dissect.audit.verdicts import NO_DEFECT
 from raft_dissect.util.bounded import put
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values.steady import STEADY_FIELDS
@@ -25,8 +27,8 @@ TO_VOTER = Rule(
     "TimeoutNow goes to a voter other than the leader.",
     "thesis 3.10",
     "TimeoutNow, and the configuration.",
-    "The configuration at TimeoutNow's last index is used or, if that is unknown, the recipients of the leader's vote "
-    "requests. EL-01 checks that the sender is the term's leader.",
+    "The configuration at TimeoutNow's last index is used or, if that is unknown, vote requests or a member list, "
+    "which make the finding a suspect. EL-01 checks that the sender is the term's leader.",
     "Leader 1 sent TimeoutNow in term 3 to server 4, which is not a voter.",
     "No data loss. The transfer fails, and clients stall until then.",
     fault="Invalid target of a leadership transfer",
@@ -39,7 +41,9 @@ CAUGHT_UP = Rule(
     "thesis 3.10; releases since v0.18.0, cowsql since v0.22.0",
     "TimeoutNow, and all responses from the target to the leader.",
     "An acknowledgement that crosses TimeoutNow in flight is accepted, because a target that campaigns before "
-    "persisting the entry never sends one. Skipped if responses may be missing.",
+    "persisting the entry never sends one. Skipped if responses may be missing. A violation if canonical/raft or "
+    "dqlite has not even sent that entry. A correct cowsql/raft leader can start a transfer at any acknowledgement "
+    "(replicationUpdate compares the match index with the response, not with the log).",
     "Leader 1 sent TimeoutNow in term 3 to server 2, which had not acknowledged entry 44.",
     "No data loss as long as voters reject a shorter log. The transfer fails, and clients stall until then.",
     fault="Transfer target had not caught up",
@@ -147,7 +151,8 @@ class TransferRules(Group):
         put(self._on, step.coverage.number, handover, _MAX)
         self.judge.later(partial(self._one_target, handover, other), place)
         self.judge.later(partial(self._to_voter, handover), place)
-        self.judge.later(partial(self._caught_up, handover), place)
+        if not self._is_unsent(step, handover):
+            self.judge.later(partial(self._caught_up, handover), place)
         self.judge.later(partial(self._check_no_entries, handover, step.coverage), place, 2 * GRACE_NS)
         heartbeat = self.knowledge.timers.pace_ns(step.sender)
         wait_ns = GRACE_NS if heartbeat is None else max(GRACE_NS, _CAMPAIGN_WAIT * heartbeat)
@@ -161,36 +166,78 @@ class TransferRules(Group):
         elapsed = abs(handover.place.time_ns - other.place.time_ns)
         waited = [transfer.since for transfer in (handover, other)]
         if heartbeat is None or any(since is None or since > 3 * heartbeat // 2 for since in waited):
-            self.judge.skip(ONE_TARGET, "begun_midway")
+            self.judge.skip(ONE_TARGET, "unknown_timers")
         elif elapsed > heartbeat:
             self.judge.hold(ONE_TARGET)
         else:
             after = f"only {elapsed / 1e6:.0f} ms after sending it to server {other.target} (frame {other.place.frame})"
             self._sent_to(f"server {handover.target} {after}", ONE_TARGET, handover, other)
 
-    def _sent_to(self, target_text: str, rule: Rule, handover: Handover, other: Handover | None = None) -> None:
+    def _sent_to(
+        self,
+        target_text: str,
+        rule: Rule,
+        handover: Handover,
+        other: Handover | None = None,
+        *,
+        sure: bool = True,
+        reason: Reason | None = None,
+    ) -> None:
         """Report a wrong transfer target; `other` is the conflicting transfer, if any."""
         text = f"Leader {handover.leader} sent TimeoutNow in term {handover.term} to {target_text}."
-        sure = handover.sure and (other is None or other.sure)
+        sure = sure and handover.sure and (other is None or other.sure)
         evidence = () if other is None else (other.place,)
         subject = handover.subject()
-        self.judge.find(rule, handover.place, text, subject, sure=sure, evidence=evidence, about=handover.term)
+        self.judge_for(reason).find(
+            rule, handover.place, text, subject, sure=sure, evidence=evidence, about=handover.term
+        )
 
-    def _to_voter(self, handover: Handover) -> None:
-        voters = self.knowledge.configurations.voters(-1 if handover.last is None else handover.last[1])
-        asked = self.knowledge.votes.request_to(handover.leader, handover.target, handover.term) is not None
-        if handover.target != handover.leader and (handover.target in voters or (asked and not voters)):
+    def _to_voter(self, handover: Handover, *, final: bool = False) -> None:
+        target, index = handover.target, -1 if handover.last is None else handover.last[1]
+        electorate, now_ns = self.knowledge.electorate, handover.place.time_ns
+        asked = self.knowledge.votes.request_to(handover.leader, target, handover.term) is not None
+        if target == handover.leader:
+            self._sent_to("itself", TO_VOTER, handover)
+        elif voters := self.knowledge.configurations.voters(index):
+            if not self.judge.holds(TO_VOTER, target in voters):
+                self._sent_to(f"server {target}, which is not a voter", TO_VOTER, handover)
+        elif asked:
             self.judge.hold(TO_VOTER)
-        elif not voters and handover.target != handover.leader:
-            self.judge.skip(TO_VOTER, "unknown_voters")
+        elif (basis := electorate.against(target, index, now_ns)) == "list" and not final:
+            self.judge.remind(partial(self._to_voter, handover, final=True), handover.place, LIST_WAIT_NS)
+        elif basis is not None:
+            what = f"server {target}, which is not a voter according to {BASES[basis]}"
+            self._sent_to(what, TO_VOTER, handover, sure=False)
         else:
-            what = "itself" if handover.target == handover.leader else f"server {handover.target}, which is not a voter"
-            self._sent_to(what, TO_VOTER, handover)
+            presumed = electorate.voters(index, now_ns)
+            if not self.judge.holds(TO_VOTER, presumed is not None and target in presumed.ids):
+                self.judge.skip(TO_VOTER, "unknown_voters")
+
+    def _is_unsent(self, step: Step, handover: Handover) -> bool:
+        """Report a TimeoutNow whose last entry the same connection has not carried, and return whether it is one."""
+        coverage, sent = step.coverage, step.sent
+        if handover.last is None or sent is None or coverage.ends.term != step.term or coverage.lost is not None:
+            return False
+        if handover.last[1] <= max(sent.highest, sent.matched) or not self.knowledge.log_ends.sends_all(step):
+            return False
+        self.judge.find(
+            CAUGHT_UP,
+            step.place,
+            f"Leader {handover.leader} sent TimeoutNow with last index {handover.last[1]} in term {handover.term} to "
+            f"server {handover.target}, but had only sent it entries up to {sent.highest}.",
+            handover.subject(),
+            sure=step.sure,
+            severity="error",
+            evidence=(sent.end_place,),
+            about=handover.term,
+            cause=NO_DEFECT,
+        )
+        return True
 
     def _check_no_entries(self, handover: Handover, coverage: Coverage) -> None:
         heartbeat = self.knowledge.timers.pace_ns(handover.leader)
         if heartbeat is None or handover.last is None:
-            self.judge.skip(NO_ENTRIES, "begun_midway" if heartbeat is None else "cut_short")
+            self.judge.skip(NO_ENTRIES, "unknown_timers" if heartbeat is None else "cut_short")
             return
         new_entries = self._new_entries.get(handover)
         elapsed = None if new_entries is None else new_entries[0].time_ns - handover.place.time_ns
@@ -237,9 +284,14 @@ class TransferRules(Group):
             return
         began = min(leadership.first, place)
         reason = self.knowledge.connections.missing_between(handover.target, handover.leader, began.time_ns, place)
-        if not lacked and self.judge.skips(CAUGHT_UP, reason):
+        if not lacked and self.lacks_evidence(CAUGHT_UP, reason):
             return
-        self._sent_to(f"server {handover.target}, which had not acknowledged entry {index}", CAUGHT_UP, handover)
+        self._sent_to(
+            f"server {handover.target}, which had not acknowledged entry {index}",
+            CAUGHT_UP,
+            handover,
+            reason=None if lacked else reason,
+        )
 
     def _record_candidacy(self, step: Step) -> None:
         if step.sender is None or step.term is None:

@@ -51,11 +51,12 @@ UP_TO_DATE = Rule(
     "EL-04",
     "Votes go only to up-to-date logs",
     "error",
-    "A voter grants its vote only if the candidate's last entry is at least as recent as every committed entry that "
-    "the voter acknowledged in a lower term.",
+    "A voter grants its vote only if the candidate's last entry is at least as recent as the last entry that the "
+    "voter acknowledged in a lower term. This also holds for pre-votes.",
     "Raft 5.4.1",
-    "RequestVote, its response, and the voter's acknowledgement of a committed entry in a lower term.",
-    "Committed entries are never truncated, and terms order a server's messages without a clock. An acknowledgement "
+    "RequestVote, its response, and the voter's acknowledgement of an entry in a lower term.",
+    "Terms order a server's messages without a clock. An unseen leader can replace an uncommitted entry, so that is a "
+    "suspect if a term lies between. An acknowledgement "
     "counts only up to the index that the leader is known to have sent. MON-04 covers a candidate that understates "
     "its own log.",
     "Server 2 voted in term 9 for server 3, whose log ends at entry 40 of term 7. The voter has committed entry 44 of "
@@ -159,6 +160,8 @@ class VoteRules(Group):
             request = votes.request(response) or votes.last_pre_vote(response.candidate, response.voter)
         self._check_leader_stickiness(response, request, replies, range(before - 1, -1, -1)[:_MAX_REPLIES])
         if pre_vote:
+            if request is not None and request.term == response.term and request.pre_vote:
+                self._covers_acknowledged(response, request)
             return
         known = self.knowledge.durable.has(response.voter, response.term)
         self._votes_as_voter(response, known)
@@ -210,13 +213,14 @@ class VoteRules(Group):
     ) -> None:
         """Check the candidate's log against `known`, the last committed entry that the voter acknowledged."""
         if known is None:
-            self.judge.skip(UP_TO_DATE, "begun_midway")
+            self._covers_acknowledged(response, request)
             return
         if request.last is None:
             self.judge.skip(UP_TO_DATE, "cut_short")
             return
         committed, acknowledged = known
-        if self.judge.holds(UP_TO_DATE, request.last >= committed.position):
+        if request.last >= committed.position:
+            self._covers_acknowledged(response, request)
             return
         own = self.knowledge.durable.has(response.candidate, response.term)
         if own is not None and request.last < own[0].position:
@@ -229,6 +233,31 @@ class VoteRules(Group):
         sure = request.sure and acknowledged.sure
         self._report_grant(UP_TO_DATE, response, why, *places, sure=sure, index=committed.log_index)
 
+    def _covers_acknowledged(self, response: VoteResponse, request: VoteRequest) -> None:
+        """Check the candidate's log against the last entry that the voter acknowledged, committed or not."""
+        knowledge, last = self.knowledge, request.last
+        floor = knowledge.least_last(response.voter, request.term, request.pre_vote, response.coverage, response.place)
+        if last is None:
+            self.judge.skip(UP_TO_DATE, "cut_short")
+        elif floor is None and knowledge.durable.has(response.voter, response.term) is None and last != (1, 1):
+            self.judge.skip(UP_TO_DATE, "earlier_history")
+        elif floor is None or last >= floor.position:
+            self.judge.hold(UP_TO_DATE)
+        else:
+            own = knowledge.least_last(
+                request.candidate, request.term, request.pre_vote, request.coverage, request.place
+            )
+            if own is not None and last < own.position:
+                return  # reported by MON-04
+            why = (
+                f"whose log ends at entry {last[1]} of term {last[0]}. The voter had acknowledged entry "
+                f"{floor.position[1]} of term {floor.position[0]} (frame {floor.place.frame})"
+            )
+            sure = request.sure and floor.sure
+            self._report_grant(
+                UP_TO_DATE, response, why, request.place, floor.place, sure=sure, index=floor.position[1]
+            )
+
     def _report_grant(
         self,
         rule: Rule,
@@ -237,11 +266,15 @@ class VoteRules(Group):
         *evidence: Place,
         sure: bool = True,
         index: int | None = None,
+        reason: Reason | None = None,
     ) -> None:
         voter, candidate, term = response.voter, response.candidate, response.term
-        text = f"Server {voter} voted in term {term} for server {candidate}, {why}."
+        voted = "granted a pre-vote in term {} to" if response.pre_vote else "voted in term {} for"
+        text = f"Server {voter} {voted.format(term)} server {candidate}, {why}."
         subject = Subject(voter, candidate, term, index)
-        self.judge.find(rule, response.place, text, subject, sure=sure and response.sure, evidence=evidence, about=term)
+        self.judge_for(reason).find(
+            rule, response.place, text, subject, sure=sure and response.sure, evidence=evidence, about=term
+        )
 
     def _votes_as_voter(self, response: VoteResponse, known: tuple[CommittedEntry, Acknowledgement] | None) -> None:
         voter = response.voter
@@ -262,22 +295,22 @@ class VoteRules(Group):
 
     def _mirrors(self, response: VoteResponse, pre_vote: bool) -> None:
         """Check a response in a term for which no request from the candidate is known."""
-        if self.knowledge.votes.forgotten(response.term):
+        connections = self.knowledge.connections.between(response.candidate, response.voter)
+        requests = (request for coverage in connections for request in coverage.vote_requests if request is not None)
+        if any((request.term, request.pre_vote) == (response.term, pre_vote) for request in requests):
+            self.judge.hold(ANSWERS)  # the request of a non-voter, which opens no round
+        elif self.knowledge.votes.forgotten(response.term):
             self.judge.skip(ANSWERS, "forgotten")
         elif pre_vote:
             self._own_term(response)
-        elif (reason := self._missing_request(response)) is not None:
-            self.judge.skip(ANSWERS, reason)
-        else:
-            self._report_grant(ANSWERS, response, "which requested no vote in that term")
+        elif not self.lacks_evidence(ANSWERS, reason := self._missing_request(response)):
+            self._report_grant(ANSWERS, response, "which requested no vote from it in that term", reason=reason)
 
     def _missing_request(self, response: VoteResponse) -> Reason | None:
         """Return the reason why the capture may lack a vote request in this term, or None."""
         knowledge = self.knowledge
-        if knowledge.terms.was_candidate(response.candidate, response.term):
-            return "gap"
-        if not knowledge.terms.began(response.candidate, response.term):
-            return "begun_midway"
+        if not knowledge.terms.began(response.candidate, response.term) and not knowledge.from_bootstrap:
+            return "earlier_history"
         return self._from_start(response)
 
     def _from_start(self, response: VoteResponse) -> Reason | None:
@@ -290,18 +323,21 @@ class VoteRules(Group):
             return "cut_short"
         if any(coverage.lost is not None for coverage in connections):
             return "gap"
-        if not any(coverage.last > response.place for coverage in connections):
-            return "capture_end"  # packets lost at the end of a connection leave no gap
-        return None if all(coverage.from_start for coverage in connections) else "begun_midway"
+        if not all(coverage.from_start for coverage in connections):
+            return "begun_midway"
+        # Packets lost at the end of a connection leave no gap, and a request can be on any of them.
+        first = min(coverage.first for coverage in connections)
+        return self.knowledge.connections.missing_since(response.candidate, response.voter, first, response.place)
 
     def _own_term(self, response: VoteResponse) -> None:
         """Check a pre-vote response whose term matches no request."""
         votes = self.knowledge.votes
         request = votes.request(response) or votes.last_pre_vote(response.candidate, response.voter)
-        elsewhere = votes.round(response.candidate, response.term, pre_vote=True) is not None
-        reason = "gap" if elsewhere else self._from_start(response)
-        if request is None or reason is not None or not request.pre_vote:
-            self.judge.skip(ANSWERS, reason or "begun_midway")
+        reason = self._from_start(response)
+        if request is None or not request.pre_vote:
+            self.judge.skip(ANSWERS, reason or "earlier_history")  # EL-14 counts the responses
+            return
+        if self.lacks_evidence(ANSWERS, reason):
             return
         newer = bool(response.layouts) and response.layouts <= _MIRRORING
         discarded = response.granted and response.term < request.term - 1
@@ -309,11 +345,11 @@ class VoteRules(Group):
             return
         granted = "granted" if response.granted else "refused"
         effect = ". The candidate discards the response as stale" if discarded else ""
-        self.judge.find(
+        self.judge_for(reason).find(
             ANSWERS,
             response.place,
             f"Server {response.voter} {granted} server {response.candidate} a pre-vote for term {request.term} (frame "
-            f"{request.place.frame}), but responded with its own term {response.term}{effect}.",
+            f"{request.place.frame}), but responded with term {response.term}{effect}.",
             Subject(response.voter, response.candidate, response.term),
             sure=response.sure,
             severity="error" if newer else "warning",

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from itertools import groupby
 from typing import TYPE_CHECKING
 
-from raft_dissect.audit import REASONS
+from raft_dissect.audit import REASONS, Reason
 from raft_dissect.audit.rules.leaks import UNUSED
 from raft_dissect.report.audit.chains import chains
 from raft_dissect.report.audit.words import LEVELS, evaluations, explained, group, level, sentence
@@ -18,7 +19,7 @@ from raft_dissect.util.units import counted
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from raft_dissect.audit import AuditFinding, Reason, Rule, Tally, Verdicts
+    from raft_dissect.audit import AuditFinding, Rule, Tally, Verdicts
     from raft_dissect.report.audit.words import Audited, Level
     from raft_dissect.report.text.terminal import Style
     from raft_dissect.report.times import Clock
@@ -38,6 +39,12 @@ _COLOURS: dict[Level, str] = {
 _LABEL = max(map(len, LEVELS)) + 4
 _NO_BREAK = "_"
 """A placeholder for a non-breaking space. This character never occurs in a rule id or a reason."""
+_CORE = {
+    "election safety": ("EL-01", "EL-02", "EL-11"),
+    "commit by majority": ("CM-02",),
+    "log matching": ("LM-01", "LM-03"),
+}
+"""Raft's core safety properties, and the rules that check them."""
 _NEVER = "no applicable messages in the capture"
 
 
@@ -53,7 +60,7 @@ def audit_text(
     """Yield the findings and the summary. With `full`, also show how often each rule was evaluated."""
     verdicts = audited.verdicts
     writer = FindingText(clock, style, width, len(audited.files) > 1, names)
-    sections: dict[str, list[AuditFinding]] = {"Findings": [], "Measurements": [], "Unused bytes": []}
+    sections: dict[str, list[AuditFinding]] = {"Findings": [], "Unused bytes": [], "Measurements": []}
     for finding in verdicts.findings:
         title = "Measurements" if level(finding) == "chat" else "Findings"
         sections[title if finding.rule is not UNUSED else "Unused bytes"].append(finding)
@@ -65,14 +72,15 @@ def audit_text(
 
 
 def closing(audited: Audited, style: Style, width: int | None, *, full: bool) -> Iterator[str]:
-    """Yield the summary line. With `full`, precede it with how often each rule was evaluated."""
+    """Yield the summary, and the safety properties that it does not cover. `full` adds each rule's counts."""
     if full:
         yield style.paint("Rules", "bold")
         yield from _rules(audited.verdicts.tallies, width)
         yield ""
     else:
         yield from wrapped("--full shows which rules were evaluated, and why others were not.", width, "", "")
-    yield from wrapped(_conclusion(audited.verdicts), width, "", "")
+    for text in (_conclusion(audited.verdicts), *_unchecked(audited.verdicts)):
+        yield from wrapped(text, width, "", "")
 
 
 class FindingText:
@@ -233,3 +241,26 @@ def _conclusion(verdicts: Verdicts) -> str:
         return f"Nothing found. {checked}."
     texts = ", ".join(counted(count, level_) for level_, count in found.items() if count)
     return f"Found {texts}. {checked}."
+
+
+def _unchecked(verdicts: Verdicts) -> Iterator[str]:
+    """Yield a sentence for each reason that kept a core safety property from being checked, with its remedy."""
+    tallies = {tally.rule.id: tally for tally in verdicts.tallies}
+    properties: dict[Reason, list[str]] = {}
+    for name, ids in _CORE.items():
+        skipped = [tallies[id_] for id_ in ids if id_ in tallies and _skips(tallies[id_])]
+        if skipped:
+            reasons = sum(map(_skips, skipped), Counter[Reason]())
+            partly = "partly " if all(map(evaluations, skipped)) else ""
+            rules = ", ".join(tally.rule.id for tally in skipped)
+            properties.setdefault(reasons.most_common(1)[0][0], []).append(f"{name} ({partly}{rules})")
+    for reason, names in properties.items():
+        yield f"Not checked: {' and '.join(names)}, because {REASONS[reason]}."
+
+
+def _skips(tally: Tally) -> Counter[Reason]:
+    """Count a rule's skips by reason. The first mention of an entry has nothing to match, so that is no omission."""
+    skips = Counter(tally.not_evaluated)
+    if tally.rule.id == "LM-03":
+        del skips["earlier_history"]
+    return skips

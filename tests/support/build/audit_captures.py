@@ -21,9 +21,9 @@ def cluster() -> Script:
 
 def falling_term(times: int = 1) -> Script:
     """Server 2 reaches term 5, and then responds `times` times with term 4. Terms must not decrease (Raft 5.1)."""
-    script = cluster().result(2, 1, 5, 2)
+    script = cluster().result(2, 1, 5, 0)
     for _ in range(times):
-        script.result(2, 1, 4, 2)
+        script.result(2, 1, 4, 0)
     return script
 
 

@@ -89,7 +89,7 @@ def commits_before_an_entry_of_its_own(dialogue: Transcript) -> Utterance:
     return second
 
 
-@mutant("CM-05", PARTITIONS, before=4)
+@mutant("CM-05", PARTITIONS, before=4, also=("MON-03",))
 def commits_conflicting_entries(dialogue: Transcript) -> Utterance:
     """A heartbeat after entry 12 with commit index 13 goes to a server that has a different entry 13."""
     exposed = dialogue.find("AppendEntries", term=3, receiver=1, where=lambda each: each.fields["leader_commit"] > 12)

@@ -33,6 +33,8 @@ class Mutant(NamedTuple):
     before: float = 2
     after: float = 0.1
     """Seconds of the capture around that message that the rule needs to find the fault."""
+    also: tuple[str, ...] = ()
+    """The other rules that the change breaks."""
 
     def around(self, utterance: Utterance) -> tuple[int, int]:
         """The start and end of that window."""
@@ -44,15 +46,17 @@ class Mutant(NamedTuple):
         return f"{self.rule}-{self.mutate.__name__}"
 
 
-def mutant(rule: str, capture: str, *, before: float = 2, after: float = 0.1) -> Callable[[Mutation], Mutation]:
+def mutant(
+    rule: str, capture: str, *, before: float = 2, after: float = 0.1, also: tuple[str, ...] = ()
+) -> Callable[[Mutation], Mutation]:
     """Declare a fault; the first line of the function's docstring says what it changes.
 
-    `before` and `after` are the seconds around it that the rule needs.
+    `before` and `after` are the seconds around it that the rule needs. `also` names other rules that it breaks.
     """
 
     def declare(mutate: Mutation) -> Mutation:
         what = (mutate.__doc__ or "").strip().partition("\n")[0]
-        _declared.append(Mutant(rule, capture, what, mutate, before, after))
+        _declared.append(Mutant(rule, capture, what, mutate, before, after, also))
         return mutate
 
     return declare

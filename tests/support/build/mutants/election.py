@@ -163,10 +163,17 @@ def leads_without_a_committed_entry(dialogue: Transcript) -> Utterance:
     return dialogue.insert(beat, 1, 3, time_ns=vote.time_ns + MILLISECOND)
 
 
-@mutant("EL-13", MEMBERS, before=4)
+@mutant("EL-13", MEMBERS, before=4, also=("EL-15",))
 def skips_terms(dialogue: Transcript) -> Utterance:
     """A candidate asks for votes in term 5000 instead of term 5, and is refused in that term."""
     asked = dialogue.find("RequestVote", term=5)
     for message in dialogue.all(where=lambda each: each.fields["term"] == 5):
         message.set(term=5000)
     return asked
+
+
+@mutant("EL-15", CUT_OFF, before=30, after=0)
+def campaigns_beyond_the_next_term(dialogue: Transcript) -> Utterance:
+    """A candidate skips a term that nobody has reached."""
+    request = dialogue.find("RequestVote", term=11)
+    return request.set(term=13)

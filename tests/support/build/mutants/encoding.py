@@ -154,7 +154,7 @@ def has_an_unknown_flag(dialogue: Transcript) -> Utterance:
     return dialogue.find("RequestVote").patch(16 + 32, b"\x04")
 
 
-@mutant("ENC-10", SNAPSHOT)
+@mutant("ENC-10", SNAPSHOT, also=("CM-02",))
 def names_a_server_twice(dialogue: Transcript) -> Utterance:
     """The configuration of a snapshot has the same id twice."""
     message = dialogue.find("InstallSnapshot")

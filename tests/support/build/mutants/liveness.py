@@ -34,7 +34,7 @@ def send(
     return dialogue.insert(data, sender, receiver, time_ns=time_ns)
 
 
-@mutant("LIVE-01", STABLE)
+@mutant("LIVE-01", STABLE, also=("REPL-11",))
 def is_late(dialogue: Transcript) -> Utterance:
     """From some heartbeat on, a leader's messages to one follower are half a second late."""
     late = dialogue.find("AppendEntries", 40, sender=3, receiver=1)
@@ -96,7 +96,7 @@ def ignores_granted_pre_votes(dialogue: Transcript) -> Utterance:
 @mutant("LIVE-06", STABLE, after=1)
 def commits_late(dialogue: Transcript) -> Utterance:
     """Both followers acknowledge everything 50 ms later."""
-    for answer in dialogue.all("AppendEntriesResult"):
+    for answer in reversed(dialogue.all("AppendEntriesResult")):  # keeps the order of simultaneous ones
         dialogue.move(answer, answer.time_ns + 50 * MILLISECOND)
     return dialogue.find("AppendEntries")
 
@@ -140,7 +140,7 @@ def changes_leaders_frequently(dialogue: Transcript) -> Utterance:
     return dialogue.find("AppendEntries", term=6)
 
 
-@mutant("LIVE-12", DQLITE, before=8, after=3)
+@mutant("LIVE-12", DQLITE, before=8, after=3, also=("EL-07",))
 def is_alone(dialogue: Transcript) -> Utterance:
     """The leader and a follower fall silent, and the other follower requests votes without success."""
     asks = dialogue.all("RequestVote")

@@ -76,3 +76,13 @@ def has_a_term_for_index_0(dialogue: Transcript) -> Utterance:
 def has_term_0_for_an_entry(dialogue: Transcript) -> Utterance:
     """A heartbeat has prev_log_term 0 and the index of an entry."""
     return dialogue.find("AppendEntries", -1, receiver=2, n_entries=0).set(prev_log_term=0)
+
+
+@mutant("LM-07", "s2-cowsql-0.22.1.pcap", before=30, after=1)
+def overstates_its_log(dialogue: Transcript) -> Utterance:
+    """A candidate claims 50 entries more than its dead leader sent."""
+    requests = dialogue.all("RequestVote", term=3)
+    requests = [request for request in requests if request.sender == requests[0].sender]
+    for request in requests:
+        request.set(last_log_index=request.fields["last_log_index"] + 50)
+    return requests[0]

@@ -43,7 +43,7 @@ def changes_its_own_log(dialogue: Transcript) -> Utterance:
     return message.set_entry(105 - message.fields["prev_log_index"], term=2)
 
 
-@mutant("MON-03", CANONICAL, after=6)
+@mutant("MON-03", CANONICAL, after=6, also=("LT-02",))
 def claims_entries_that_it_lacks(dialogue: Transcript) -> Utterance:
     """A leader claims five more entries in TimeoutNow than it has, and continues to lead."""
     beat = dialogue.find("AppendEntries", 20, sender=3, receiver=1, n_entries=0)
@@ -85,7 +85,7 @@ def lowers_its_acknowledged_index_by_five(dialogue: Transcript) -> Utterance:
     return answer.set(last_log_index=answer.fields["last_log_index"] - 5)
 
 
-@mutant("MON-06", CANONICAL)
+@mutant("MON-06", CANONICAL, also=("REPL-11",))
 def leads_in_the_previous_term(dialogue: Transcript) -> Utterance:
     """A leader of term 2 sends a heartbeat of term 1."""
     beat = dialogue.find("AppendEntries", -1, receiver=2, n_entries=0)

@@ -132,3 +132,10 @@ def sends_more_than_the_window(dialogue: Transcript) -> Utterance:
     for number, answer in enumerate(waiting):
         dialogue.move(answer, late + number * MILLISECOND // 50)
     return beyond
+
+
+@mutant("REPL-12", CANONICAL, after=0, also=("LM-01",))
+def skips_an_entry(dialogue: Transcript) -> Utterance:
+    """A leader continues one entry after the last one that it sent."""
+    request = dialogue.find(nth=3, receiver=2, entries=8)
+    return request.set(prev_log_index=request.fields["prev_log_index"] + 1)

@@ -26,7 +26,7 @@ def answer(dialogue: Transcript) -> Utterance:
     return dialogue.find("AppendEntriesResult", sender=1, after=snapshot(dialogue), last_log_index=168)
 
 
-@mutant("SN-01", CANONICAL)
+@mutant("SN-01", CANONICAL, also=("LM-07",))
 def has_a_wrong_last_term(dialogue: Transcript) -> Utterance:
     """A snapshot up to an entry of term 2 claims that its last entry has term 9."""
     return snapshot(dialogue).set(last_term=9)
