@@ -129,11 +129,13 @@ def _two_senders(name: ServerName, host: str, facts: ClusterFacts, evidence: Evi
     own = [lost for lost in facts.unreached if name in (lost.sender, lost.receiver) and lost.last.time_ns >= first_ns]
     # The other host resets each handshake, which the server itself sees as a timeout.
     resets = sum(len(evidence.at_port(peer, "brief", name).starts(*period)) for peer in peers)
-    timeouts = sum(lost.times for lost in own if lost.sender == name and lost.kind == "unanswered")
-    is_failing = ended is None and (resets or (is_announced and timeouts >= thresholds.MIN_REFUSALS))
-    if not own or not (is_failing or resets >= thresholds.MIN_REFUSALS):
+    timeouts = [lost for lost in own if is_announced and lost.sender == name and lost.kind == "unanswered"]
+    early = sum(lost.times for lost in timeouts if lost.place.time_ns + thresholds.BLOCKED_NS <= period[1])
+    if not own or not ((resets and ended is None) or max(resets, early) >= thresholds.MIN_REFUSALS):
         return None
-    return Conflict(name, host, (), (sending.mac, receiving.mac), own[0].place, ended)
+    # Each peer has its own neighbour table, so the conflict lasts until the server reaches all of them.
+    is_over = all(lost.last.time_ns <= period[1] + thresholds.RETRY_NS for lost in timeouts)
+    return Conflict(name, host, (), (sending.mac, receiving.mac), own[0].place, ended if is_over else None)
 
 
 def _on_a_peer(name: ServerName, host: str, facts: ClusterFacts, evidence: Evidence) -> Conflict | None:
