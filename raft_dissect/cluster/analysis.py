@@ -341,6 +341,7 @@ class Analysis:
             progress.pending or sent_ns - progress.last_ns > due_ns
             for progress in self.replication.progresses()
             if (progress.leader.name, progress.follower.name) == (sender, receiver)
+            and self.leaders.current(progress.leader.resolved) is not None  # otherwise the data are vote requests
         )
 
     def _changed_ns(self, end_ns: int) -> int:

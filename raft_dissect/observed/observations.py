@@ -36,6 +36,8 @@ MAX_MARKS = 10_000
 _MAX_REPORTS = 1000
 _HANDSHAKE_TIMEOUT_NS = 900_000_000
 """If the client abandons a handshake sooner than this, the missing response is not evidence of a server fault."""
+_LATE_NS = 5_000_000_000
+"""A handshake that waited this long for its response had stalled."""
 _ALERT_NS = 50_000_000
 """Maximum time between a `close_notify` alert, the response to it and the first FIN."""
 _KEEP_ALIVE_NS = 17_000_000_000
@@ -64,7 +66,7 @@ EvidenceKind = Literal[
 - `accepted`: the TCP handshake completed. `refused`: a SYN was answered with RST.
 - `lived`, `held`: the server process, or the client process, had the connection open.
 - `brief`: the connection ended immediately.
-- `greeted`, `stalled`: a client's handshake got a response, or got none.
+- `greeted`, `stalled`: a client's handshake got a response in time, or did not.
 - `secured`: a TLS handshake succeeded.
 - `selective`: small segments arrived, but a large one did not.
 - `led`, `leaderless`: the server answered dqlite's `Leader` request with a leader, or without one.
@@ -245,9 +247,10 @@ class ObservedConnection:
 
     def _outcome_of_hello(self) -> EvidenceKind | None:
         """Return `greeted` or `stalled`; None if the connection ended before the server had time to respond."""
-        if self.served.last_ns:
-            return "greeted"
         assert self.hello is not None
+        if self.served.last_ns:
+            is_late = self.served.timeline().edges[0].time_ns - self.hello.time_ns >= _LATE_NS
+            return "stalled" if is_late else "greeted"
         return None if self.end and self.end.place.time_ns - self.hello.time_ns < _HANDSHAKE_TIMEOUT_NS else "stalled"
 
     def _lifetime(self, payload: Activity, of_client: bool) -> list[Place]:

@@ -70,3 +70,13 @@ def test_a_pause_between_writes_is_no_outage_until_heartbeats_show_the_timers(bu
         index += 1
     script.at(bursts * 5000).result(2, 1, 1, index)
     assert [finding.text for finding in report(script, tls=tls).findings if finding.severity != "note"] == []
+
+
+def test_followers_that_outlast_a_fast_leader_stay_in_the_report_after_they_return():
+    """The leader steps down 0.3 s after both followers fall silent, and requests pre-votes for 9 s."""
+    script = led(20, 2)
+    for time in range(2300, 11_000, 450):
+        script.at(time).request_vote(1, 2, 2, pre=1).request_vote(1, 3, 2, pre=1)
+    script.at(11_000).vote(2, 1, 2, 1, pre=1).vote(3, 1, 2, 1, pre=1)
+    (facts,) = report(script, tls=False).all_clusters
+    assert [absence.seconds for absence in facts.absences] == [pytest.approx(9, abs=0.1)] * 2

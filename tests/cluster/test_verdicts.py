@@ -67,3 +67,9 @@ def test_a_cluster_without_voters_holds_no_election():
     """Four LXD members run, and keep asking each other for the leader."""
     (finding,), state = root_causes("no-voters.inside.pcapng.xz")
     assert (finding.kind, finding.servers, state) == ("no_election", ("10.66.0.14",), "unknown")
+
+
+def test_the_exit_of_a_traced_server_needs_no_raft_traffic():
+    """The only voter of two members is killed."""
+    (finding,), _ = root_causes("sole-voter-exits.inside.pcapng.xz")
+    assert (finding.kind, finding.servers) == ("server_down", ("10.77.0.1",))

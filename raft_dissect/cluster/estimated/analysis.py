@@ -73,7 +73,8 @@ class EstimatedAnalysis:
 
     def evidence(self, end_ns: int) -> Evidence:
         """Return the observations of this cluster up to the given time, in nanoseconds since the epoch."""
-        bindings = [Binding(host, self._address(host), "listens") for host in self.hosts]
+        bindings = [Binding(host, address, "listens") for host in self.hosts for address in self._addresses(host)]
+        bindings += [Binding(host, host, "sends_from") for host in self.hosts]
         bindings += [Binding(link.sender, link.source, "sends_from") for link in self._links if not link.candidates]
         links = (RaftLink(link.sender, link.receiver.host, link.connections) for link in self._links)
         return Evidence(
@@ -111,9 +112,10 @@ class EstimatedAnalysis:
     def _timing(self) -> Timing:
         return timing(self._timeout_seconds)
 
-    def _address(self, host: str) -> str:
+    def _addresses(self, host: str) -> tuple[str, ...]:
+        """Return the address at which a server listens; nothing if no connection shows its port."""
         listening = (link.receiver for link in self._links if link.receiver.host == host)
-        return str(next(listening, Endpoint(host, min(self.ports))))
+        return (str(next(listening, Endpoint(host, min(self.ports)))),) if self.ports else ()
 
     def _name_at(self, host: str, port: int | None) -> str | None:
         """Return the name of the member on a host; None if the host is not a member.
@@ -166,7 +168,7 @@ class EstimatedAnalysis:
         for transfer in self._transfers:
             if transfer.leader == host:
                 first, last = first or transfer.place, evidence.end
-        addresses = (self._address(host),) if not links or evidence.routes(host) else ()
+        addresses = self._addresses(host) if not links or evidence.routes(host) else ()
         return ServerFact(host, addresses, (), "unknown", "", first, last, host=links[0].source if links else host)
 
     def _responses(self, host: str, evidence: Evidence) -> LifeSigns:

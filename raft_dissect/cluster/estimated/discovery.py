@@ -73,7 +73,9 @@ class EstimatedClusters:
         transfers = _transfers(observations, traffic, end_ns)
         found = found or [({str(backlog.leader), str(backlog.follower)}, {port}) for port, backlog in transfers[:1]]
         is_confirmed = bool(found)
-        found = found or self._suspected(observations, traffic) or _without_leader(observations)
+        found = (
+            found or self._suspected(observations, traffic) or _without_leader(observations) or _exited(observations)
+        )
         if not found:
             return self._known
         from raft_dissect.cluster.estimated.analysis import (
@@ -82,7 +84,11 @@ class EstimatedClusters:
 
         known, self._known = self._known, []
         for hosts, ports in found:
-            same = (old for old in known if old.hosts & hosts and old.ports & ports and old not in self._known)
+            same = (
+                old
+                for old in known
+                if old.hosts & hosts and (old.ports & ports or not old.ports) and old not in self._known
+            )
             analysis = next(same, None) or EstimatedAnalysis(self, observations)
             analysis.update(hosts, ports, traffic, transfers, is_confirmed=is_confirmed)
             self._known.append(analysis)
@@ -158,6 +164,14 @@ def _without_leader(observations: Observations) -> list[tuple[set[str], set[int]
             host, port = split(address)
             hosts.setdefault(int(port), set()).add(host)
     return [(own, {port}) for port, own in hosts.items()]
+
+
+def _exited(observations: Observations) -> list[tuple[set[str], set[int]]]:
+    """Return the traced server if it has exited. The only voter of a cluster sends no Raft traffic."""
+    hosts = {event.hosts[0] for event in observations.lifecycle if event.kind == "exited" and event.hosts}
+    if len(hosts) != 1:
+        return []
+    return [(hosts, {int(split(address)[1]) for address in observations.routes if split(address)[0] in hosts})]
 
 
 def _mutual_aborts(observations: Observations) -> Iterator[tuple[str, str, int]]:

@@ -54,16 +54,22 @@ def absences(
     """
     losses = [fault for fault in facts.link_faults if fault.kind == "loss"]
     on_links = [*locked_out(facts, evidence), *cut_off(facts, evidence)]
+    refusing = {failure.receiver for failure in facts.unreached if failure.kind == "refused"}
     found: list[Absence] = []
     for name in dict.fromkeys((*_suspects(facts, evidence), *(episode.server for episode in on_links))):
         own = [outage for outage in outages if name in (outage.sender, outage.receiver)]
         inbound = [outage for outage in own if outage.receiver == name]
         unreached = [episode for outage in inbound for episode in _unreached(outage, evidence)]
-        quiet = [episode for episode in silent(facts, name, evidence) if not _is_undelivered(episode, own, evidence)]
+        quiet = [
+            episode
+            for episode in silent(facts, name, evidence, since_ns)
+            if not _is_undelivered(episode, own, evidence)
+        ]
         blocked = [episode for episode in on_links if episode.server == name]
         # Without packets from an interface, a failed connection attempt explains no more than a missing response.
         inferred = (unreached, blocked, quiet) if evidence.sees_tcp else ([], blocked, [*unreached, *quiet])
-        judged = partial(_judged, inbound, rebound, closed_port(name, evidence), evidence)
+        closed = closed_port(name, evidence) if name in refusing else None
+        judged = partial(_judged, inbound, rebound, closed, evidence)
         layered = judged(stopped(facts, name, evidence, since_ns))
         for layer in inferred:
             merged = _merged(judged(layer))

@@ -62,10 +62,11 @@ def _hears_other_hosts(episode: Episode, outages: Sequence[Outage], evidence: Ev
     if len(senders) > 1 or any(failure.by is not None for outage in outages for failure in outage.failures):
         return True
     period = _while_failing(episode)
+    if evidence.packets_of_others({episode.server, *senders}).within(*period):
+        return True
+    # Without packets from an interface, only a refusal or a response shows another host.
     peers = {listener for client, listener, _ in evidence.contacts if client in senders} - {episode.server}
-    responses = (evidence.at_port(peer, "refused") | evidence.at_port(peer, "served") for peer in peers)
-    others = evidence.packets_of_others({episode.server, *senders})
-    return any(signs.within(*period) for signs in (others, *responses))
+    return any((evidence.at_port(peer, "refused") | evidence.at_port(peer, "served")).within(*period) for peer in peers)
 
 
 def _is_reached(observer: ServerName, episode: Episode, evidence: Evidence) -> bool:

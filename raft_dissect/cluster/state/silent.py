@@ -20,10 +20,13 @@ _ASKS_FOR_VOTES = attempts("raft answered", "link unanswered", "observer answere
 """A server that sends requests of its own instead of responses is not receiving the heartbeats."""
 
 
-def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> list[Episode]:
-    """Return the periods in which a server left requests unanswered; they may overlap."""
+def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> list[Episode]:
+    """Return the periods in which a server left requests unanswered; they may overlap.
+
+    Those that ended before `since_ns` may be omitted.
+    """
     server = _Server(facts, name, evidence)
-    found = (*server.at_the_start(), *server.as_follower(), *server.at_the_end())
+    found = (*server.at_the_start(), *server.as_follower(), *server.in_between(since_ns), *server.at_the_end())
     unanswered = (episode for episode in found if not server.may_respond(episode))
     return [*unanswered, *server.as_former_leader(), *campaigning(facts, name, evidence)]
 
@@ -211,6 +214,29 @@ class _Server:
             if is_led and first.time_ns - asked.time_ns >= self._timing.campaign_ns:
                 yield self._episode(asked, asked, first)
 
+    def in_between(self, since_ns: int) -> Iterator[Episode]:
+        """Yield the ended episodes in which the server ignored requests that were not a leader's heartbeats."""
+        led = {silence.ended for silence in self._facts.silences if silence.follower == self._name}
+        gaps = self._raft.gaps(max(since_ns, self._evidence.since_ns), self._end.time_ns)
+        for gap in (gap for gap in gaps if gap.until not in led):
+            if (
+                gap.since is None
+                or gap.until is None
+                or gap.until.time_ns - gap.since.time_ns < self._timing.campaign_ns
+            ):
+                continue
+            shown = min(filter(None, (self._unanswered_raft(gap), self._unanswered_handshake(gap))), default=None)
+            served = self._evidence.at_port(self._name, "served")
+            if shown is not None and not served.within(shown.time_ns, gap.until.time_ns - thresholds.TOGETHER_NS):
+                begun = gap.since if self._was_addressed_around(gap.since) else shown
+                yield self._proven(self._episode(shown, begun, gap.until), gap)
+
+    def _proven(self, episode: Episode, gap: SilentPeriod) -> Episode:
+        """Drop what is known about the link if a response may be stuck in TCP's backoff, behind a firewall."""
+        if self._unanswered_handshake(gap) or self._is_led(episode.place) or self._has_idle_connection():
+            return episode
+        return episode._replace(attempts=episode.attempts - attempts("link answered", "link unanswered"))
+
     def at_the_end(self) -> Iterator[Episode]:
         """Yield an episode if the server is silent at the end of the capture, possibly since before its start."""
         last_sent = self._raft.last_until(self._end.time_ns)
@@ -228,10 +254,7 @@ class _Server:
             shown = min(filter(None, (asked, stalled)))
             was_following = last_sent == gap.since and last_sent is not None and self._was_addressed_around(last_sent)
             episode = self._episode(shown, last_sent if last_sent is not None and was_following else shown, None)
-            # The response to a vote request may be stuck in TCP's backoff, behind a firewall at the candidate.
-            is_certain = stalled is not None or self._is_led(shown) or self._has_idle_connection()
-            unproven = attempts() if is_certain else attempts("link answered", "link unanswered")
-            yield episode._replace(attempts=episode.attempts - unproven)
+            yield self._proven(episode, gap)
         elif last_sent is not None and (vanished := self._vanished(last_sent)):
             yield vanished
 
@@ -273,8 +296,12 @@ class _Server:
 
     def _repeated(self, requests: LifeSigns, gap: SilentPeriod) -> Place | None:
         """Return the first unanswered request if another followed. A lone request may have been ignored as stale."""
-        first = self._unanswered(requests, gap)
-        return first if first is not None and requests.first_from(first.time_ns + self._timing.new_request_ns) else None
+        first, due_ns = self._unanswered(requests, gap), (gap.until or self._end).time_ns - thresholds.IN_FLIGHT_NS
+        return (
+            first
+            if first is not None and requests.within(first.time_ns + self._timing.new_request_ns, due_ns)
+            else None
+        )
 
     def _response_would_show(self, sender: ServerName) -> bool:
         """Whether a response to `sender` would be in the capture, which may hold only one direction."""
@@ -300,7 +327,7 @@ class _Server:
     def _unanswered_handshake(self, gap: SilentPeriod) -> Place | None:
         since_ns = self._evidence.since_ns if gap.since is None else gap.since.time_ns + 1
         stalled = self._evidence.at_port(self._name, "stalled")
-        return stalled.within(since_ns, self._end.time_ns - thresholds.HANDSHAKE_NS)
+        return stalled.within(since_ns, (gap.until or self._end).time_ns - thresholds.HANDSHAKE_NS)
 
     def _vanished(self, last_sent: Place) -> Episode | None:
         """Return an episode if the server's Raft traffic stopped, and then its host's TCP keep-alives stopped too."""

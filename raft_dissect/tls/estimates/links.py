@@ -175,6 +175,8 @@ class EncryptedLink:
         self._was_response = False if is_tail else is_response(size, self._was_response)
         if not self._was_response:
             self._request(size, place, time_ns, is_turn)
+            if size == _VOTE:
+                self._was_response = None  # a candidate may become a follower
         else:
             self.responses.note(time_ns, place.frame, place.file)
             run = None if self.reverse is None else self.reverse._run
