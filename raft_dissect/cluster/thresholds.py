@@ -8,8 +8,6 @@ TOGETHER_NS = SECOND_NS
 """An exiting process loses all its connections within this time, and a restarted process reopens them as quickly."""
 JUST_NOW_NS = SECOND_NS
 """No conclusions are drawn about the last second of a capture, because a response may still be in flight."""
-FOLLOWING_NS = 2 * SECOND_NS
-"""A follower responds at least this often, because a dqlite leader sends a request at least once a second."""
 HANDSHAKE_NS = 5 * SECOND_NS
 """If a TLS handshake gets no response for this long, CPU contention is not the explanation."""
 GONE_NS = 2 * SECOND_NS
@@ -18,18 +16,6 @@ RETRY_NS = 7 * SECOND_NS
 """Linux has retransmitted five times after this long, so a fault or a recovery has left a trace by then."""
 BLOCKED_NS = 3 * SECOND_NS
 """Linux has retransmitted four times after this long, so a link that delivered nothing is blocked."""
-CAMPAIGN_NS = 7 * SECOND_NS
-"""A running voter without a leader sends a message at least this often.
-
-dqlite's randomized election timeout is at most 6 s.
-"""
-RECONNECT_NS = 10 * SECOND_NS
-"""A refused connection is attributed to the same outage as connections that ended at most this long before.
-
-A leader retries every second, but a follower reconnects only when it starts an election.
-"""
-ELECTION_NS = 13 * SECOND_NS
-"""A quorum elects a leader within this time, which is long enough for two election rounds in dqlite."""
 BACKOFF_NS = 14 * SECOND_NS
 """After an outage, TCP retransmits within this time, unless go-dqlite's 30 s user timeout has closed the connection."""
 STARTING_NS = 15 * SECOND_NS

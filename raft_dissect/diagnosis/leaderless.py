@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.quorum import quorum, shortages
-from raft_dissect.cluster.thresholds import RECONNECT_NS
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
 from raft_dissect.diagnosis.peers import describe
 from raft_dissect.diagnosis.words import (
@@ -288,7 +287,11 @@ def _leader_missing(facts: ClusterFacts, interval: Leaderless, leader: Leadershi
     if leader is None:
         return None
     missing = next(
-        (absence for absence in facts.absences if absence.server == leader.leader and _explains(absence, interval)),
+        (
+            absence
+            for absence in facts.absences
+            if absence.server == leader.leader and _explains(facts, absence, interval)
+        ),
         None,
     )
     if missing is None:
@@ -301,10 +304,10 @@ def _leader_missing(facts: ClusterFacts, interval: Leaderless, leader: Leadershi
     return Cause(text.format(leader=name, time=time), advice.format(leader=server(leader.leader)), (leader.leader,))
 
 
-def _explains(absence: Absence, interval: Leaderless) -> bool:
+def _explains(facts: ClusterFacts, absence: Absence, interval: Leaderless) -> bool:
     """Whether an absence explains a leader's silence. A follower notices some faults only when it next sends data."""
     first_ns = interval.first.time_ns
-    until_ns = min(first_ns + RECONNECT_NS, interval.last.time_ns + _NEAR_NS)
+    until_ns = min(first_ns + facts.timing.reconnect_ns, interval.last.time_ns + _NEAR_NS)
     return absence.overlaps(Place(first_ns - _NEAR_NS // 2, 0), Place(until_ns, 0))
 
 

@@ -147,7 +147,7 @@ def _no_connected_quorum(facts: ClusterFacts, gap: Leaderless, evidence: Evidenc
         # If a leader steps down after losing just two servers, both were voters, and the cluster had at most four.
         leader = facts.leader_at(gap.first)
         lost = failed | {name for link in blocked if facts.vantage in link for name in link if name != facts.vantage}
-        is_long = gap.last.time_ns - gap.first.time_ns >= thresholds.ELECTION_NS
+        is_long = gap.last.time_ns - gap.first.time_ns >= facts.timing.election_ns
         return leader is not None and leader.leader == facts.vantage and bool(failed) and len(lost) == 2 and is_long
     running = [name for name in members.voters if name not in failed]
     reach = (sum(frozenset((name, other)) not in blocked for other in running) for name in running)
@@ -180,8 +180,8 @@ def _is_flooded(facts: ClusterFacts, gap: Leaderless) -> bool:
     return leader is not None and any(
         absence.kind == "gone"
         and facts.last_seen(absence.server) is None
-        and abs(absence.begun.time_ns - gap.first.time_ns) <= thresholds.CAMPAIGN_NS
-        and absence.begun.time_ns - leader.first.time_ns >= thresholds.CAMPAIGN_NS
+        and abs(absence.begun.time_ns - gap.first.time_ns) <= facts.timing.campaign_ns
+        and absence.begun.time_ns - leader.first.time_ns >= facts.timing.campaign_ns
         for absence in facts.absences
     )
 
@@ -190,7 +190,7 @@ def _is_witnessed(facts: ClusterFacts, gap: Leaderless, evidence: Evidence | Non
     """Whether the capture would show a new leader. A capture at a dead leader shows only refused connections."""
     leader = facts.leader_at(gap.first)
     down = {absence.server for absence in facts.absences if absence.kind == "down" and absence.ended is None}
-    since_ns = gap.first.time_ns + thresholds.FOLLOWING_NS
+    since_ns = gap.first.time_ns + facts.timing.following_ns
     active = [server.name for server in facts.servers if server.last_seen and server.last_seen.time_ns > since_ns]
     is_active = any(evidence is None or _reaches_a_peer(name, since_ns, facts, evidence) for name in active)
     return leader is None or leader.leader not in down or is_active or not _was_captured_at(leader.leader, facts)
@@ -229,7 +229,7 @@ def _verdict(facts: ClusterFacts, gap: Leaderless, evidence: Evidence | None) ->
     kinds = {absence.kind for absence in members.missing}
     if members.surplus_voters >= 0:
         # dqlite has three voters by default, so two missing servers explain a long wait where the roles are unknown.
-        is_long = gap.last.time_ns - gap.first.time_ns >= thresholds.ELECTION_NS
+        is_long = gap.last.time_ns - gap.first.time_ns >= facts.timing.election_ns
         if not members.all_vote and len(members.missing) > 1 and is_long and facts.leaders:
             return True
         sees_two = sum(server.first_seen is not None for server in facts.servers) <= 2
