@@ -24,8 +24,7 @@ EXAMPLES: dict[str, dict[str, str]] = {
         "show the options and examples of a command": "raft-dissect report --help",
     },
     "health": {
-        "check the cluster on one of its servers": "sudo raft-dissect health",
-        "also connect to the other members": "sudo raft-dissect health --probe",
+        "check the cluster from any member, and connect to the others": "sudo raft-dissect health --probe",
         "after a restart, wait up to two minutes until the cluster is healthy": "sudo raft-dissect health --wait 120",
         "check a capture": "raft-dissect health --json raft.pcap",
     },

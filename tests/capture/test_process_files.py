@@ -52,7 +52,9 @@ def test_the_documented_records_are_read(tmp_path: Path) -> None:
     comment = "connect_failed hosts=10.0.0.1,fd00::1 peer=[fd00::2]:9000 error=refused later=field"
     dissection = Dissection(write(tmp_path / "a", record(1, comment), record(9, "recording")))
     (event,) = dissection
-    assert event == ("connect_failed", (START + SECOND, 0, 0), (A, "fd00::1"), Endpoint("fd00::2", 9000), "refused")
+    assert event == ProcessEvent(
+        "connect_failed", (START + SECOND, 0, 0), (A, "fd00::1"), Endpoint("fd00::2", 9000), "refused"
+    )
     assert (dissection.statistics.first_ns, dissection.statistics.last_ns) == (START + SECOND, START + 9 * SECOND)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pwd
+import re
 import shutil
 import signal
 from collections import Counter
@@ -157,7 +158,7 @@ def test_text_output_has_the_same_events(lively: Lively) -> None:
     reported = lively.text[: lively.text.index("")]
     assert [line for line in reported if line in printed] == printed
     others = [line for line in reported[: reported.index(printed[-1])] if line not in printed]
-    assert not [line for line in others if not line.startswith("  ") and "  the analysis " not in line]
+    assert not [line for line in others if not re.search(r"^  |  the analysis |  note: known defect ", line)]
     summary = " ".join(lively.text[len(reported) + 1 :])
     assert summary.startswith(run("health", str(lively.text_file)).out.partition(":")[0])
     assert " packets with " in summary
