@@ -9,7 +9,8 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections import deque
 from operator import attrgetter
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from sys import intern
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from raft_dissect.observed.activity import PAUSE_NS, Activity, Timeline
 from raft_dissect.observed.client_activity import ClientActivity
@@ -267,6 +268,11 @@ class ObservedConnection:
         return places
 
 
+_NO_TIMELINES: dict[EvidenceKind, Timeline] = {}
+_NOTHING: list[Any] = []
+"""Shared empty containers, replaced on first use. A large cluster has thousands of routes that never need them."""
+
+
 class Connections:
     """A group of related connections. Finished ones are reduced to timelines, to bound memory."""
 
@@ -274,13 +280,13 @@ class Connections:
 
     def __init__(self) -> None:
         self.open: list[ObservedConnection] = []
-        self._finished: dict[EvidenceKind, Timeline] = {}
+        self._finished = _NO_TIMELINES
         self._limit = 4
         self._round_trips: Histogram | None = None
-        self.ends: list[End] = []
+        self.ends: list[End] = _NOTHING
         """The first FIN or RST of each finished connection, in chronological order. Brief connections are excluded."""
-        self.losses: list[Loss] = []
-        self.aborts: list[Abort] = []
+        self.losses: list[Loss] = _NOTHING
+        self.aborts: list[Abort] = _NOTHING
 
     @property
     def is_in_use(self) -> bool:
@@ -305,12 +311,14 @@ class Connections:
 
     def lost(self, loss: Loss) -> None:
         """Record a lost segment."""
+        self.losses = self.losses or []
         self.losses.append(loss)
         if len(self.losses) > MAX_MARKS:
             del self.losses[: MAX_MARKS // 2]
 
     def aborted(self, abort: Abort) -> None:
         """Record an aborted TLS handshake."""
+        self.aborts = self.aborts or []
         self.aborts.append(abort)
         if len(self.aborts) > MAX_MARKS:
             del self.aborts[: MAX_MARKS // 2]
@@ -348,6 +356,7 @@ class Connections:
         self.aborts = [abort for abort in self.aborts if abort.place.time_ns >= before_ns]
 
     def _timeline(self, evidence_kind: EvidenceKind) -> Timeline:
+        self._finished = self._finished or {}
         return self._finished.get(evidence_kind) or self._finished.setdefault(evidence_kind, Timeline())
 
     def _reduce(self) -> None:
@@ -366,6 +375,7 @@ class Connections:
                 self._round_trips = self._round_trips or Histogram()
                 self._round_trips.merge(connection.round_trips)
             if connection.end is not None and not connection.is_brief:
+                self.ends = self.ends or []
                 insort(self.ends, connection.end)
         del self.ends[:-MAX_MARKS]
 
@@ -417,7 +427,7 @@ class Observations:
 
     def route(self, client: str, server: Endpoint) -> Connections:
         """Return the connections from a host to a listening address."""
-        address = str(server)
+        address = intern(str(server))
         self._used.pop((address, client), None)
         if len(self._used) >= MAX_ROUTES:
             self._evict()
