@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 import shutil
-import tarfile
 from typing import TYPE_CHECKING
 
 import pytest
 
 from raft_dissect import cli
 from raft_dissect.commands.interface import commands_of
+from tests.support.build.directories import archive_members
 from tests.support.drive.command import run
 from tests.support.paths import PCAPS
 
@@ -39,16 +39,6 @@ def test_an_unknown_command_lists_the_choices() -> None:
     assert "report" in done.err
 
 
-def _archive_members(folder: Path) -> None:
-    """Write node1.tar.gz and so on, one for each data directory of the example."""
-    with tarfile.open(PCAPS / "members.tar.xz") as example:
-        for member in ("node1", "node2", "node3"):
-            with tarfile.open(folder / f"{member}.tar.gz", "w:gz", compresslevel=1) as archive:
-                for file in example:
-                    if file.name.startswith(f"{member}/"):
-                        archive.addfile(file, example.extractfile(file))
-
-
 @pytest.mark.parametrize("command", COMMANDS)
 def test_every_command_has_examples_that_work(command: str, tmp_path: Path) -> None:
     """Those that need root or change the user's files are only parsed."""
@@ -59,7 +49,7 @@ def test_every_command_has_examples_that_work(command: str, tmp_path: Path) -> N
     for name in ("raft.pcap", "node1.pcap", "node2.pcap"):
         shutil.copy(PCAPS / "s5-canon-0.18.1.pcap", tmp_path / name)
     if command == "disk":
-        _archive_members(tmp_path)
+        archive_members(tmp_path)
     for sudo, line in examples:
         cli._parser(command).parse_args(line.split())
         if not sudo and command != "wireshark":

@@ -13,7 +13,7 @@ import lz4.frame
 
 from raft_dissect.wire.configuration import ConfigurationServer, encode_configuration
 from raft_dissect.wire.dqlite import Database, encode_snapshot
-from tests.support.paths import TEST_DATA
+from tests.support.paths import PCAPS, TEST_DATA
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -130,3 +130,13 @@ def archive(files: Mapping[str, bytes], prefix: str = "data/", format_: int = ta
             entry.size = len(content)
             tar.addfile(entry, io.BytesIO(content))
     return output.getvalue()
+
+
+def archive_members(folder: Path) -> None:
+    """Write node1.tar.gz and so on, one for each data directory of the example."""
+    with tarfile.open(PCAPS / "members.tar.xz") as example:
+        for member in ("node1", "node2", "node3"):
+            with tarfile.open(folder / f"{member}.tar.gz", "w:gz", compresslevel=1) as archive:
+                for file in example:
+                    if file.name.startswith(f"{member}/"):
+                        archive.addfile(file, example.extractfile(file))
