@@ -74,7 +74,7 @@ _IMPORTED_LATER = (
     "raft_dissect.report.health",
     "raft_dissect.report.nagios",
     "raft_dissect.report.names",
-    "raft_dissect.cluster.estimated.analysis",
+    "raft_dissect.cluster.encrypted.analysis",
     "raft_dissect.streams.clients",
     "raft_dissect.tls.estimates.estimates",
     "raft_dissect.tls.estimates.traffic",

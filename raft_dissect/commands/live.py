@@ -53,7 +53,7 @@ _IMPORTED_LATER = (
     "unicodedata",
     "raft_dissect.capture.writer",
     "raft_dissect.clients.observed",
-    "raft_dissect.cluster.estimated.analysis",
+    "raft_dissect.cluster.encrypted.analysis",
     "raft_dissect.diagnosis.clients",
     "raft_dissect.dissection",
     "raft_dissect.events.findings",

@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Protocol
 
 from raft_dissect.events.certain import Horizon, begun_snapshot, certain_events
-from raft_dissect.events.estimated import EstimatedWatch
+from raft_dissect.events.encrypted import EncryptedWatch
 from raft_dissect.events.finished import EmittedFacts
 from raft_dissect.events.kinds import ClusterEvent
 from raft_dissect.events.missing import AbsenceEvents
@@ -109,7 +109,7 @@ class Watch:
         `watch_sealed`, the estimates for encrypted clusters are emitted too. With `has_view`, their facts are also
         kept current between polls, for a display.
         """
-        self.estimated = None if dissection is None else EstimatedWatch(dissection, has_view=has_view)
+        self.estimated = None if dissection is None else EncryptedWatch(dissection, has_view=has_view)
         self._analyses = analyses
         self._clients = None if dissection is None else dissection.observations.clients
         self._emitted: dict[tuple[object, ...], int] = {}

@@ -6,7 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import Analysis, Clusters
-from raft_dissect.cluster.estimated.discovery import EstimatedClusters
+from raft_dissect.cluster.encrypted.discovery import EncryptedClusters
 from raft_dissect.cluster.state.hosts import with_hosts
 from raft_dissect.content.writes import Samples
 from raft_dissect.diagnosis import diagnose
@@ -30,7 +30,7 @@ class ReportBuilder:
         self._partial = 0
         self._diagnosed: Counter[str] = Counter()
         self._diagnostics: list[Diagnostic] = []
-        self._estimated = EstimatedClusters()
+        self._estimated = EncryptedClusters()
 
     def feed(self, batch: MessageBatch) -> None:
         """Process a batch of events."""

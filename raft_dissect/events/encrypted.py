@@ -4,23 +4,23 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.estimated.discovery import EstimatedClusters
+from raft_dissect.cluster.encrypted.discovery import EncryptedClusters
 from raft_dissect.events.certain import Horizon
-from raft_dissect.events.estimated_pace import POLL_NS, EstimatedPace
+from raft_dissect.events.encrypted_pace import POLL_NS, EncryptedPace
 from raft_dissect.events.kinds import ClusterEvent, EstimatedLeader
 from raft_dissect.events.missing import AbsenceEvents
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.cluster.estimated.analysis import EstimatedAnalysis
+    from raft_dissect.cluster.encrypted.analysis import EncryptedAnalysis
     from raft_dissect.cluster.facts import ClusterFacts
     from raft_dissect.dissection import Dissection
     from raft_dissect.events.findings import FindingEvents
     from raft_dissect.values.batches import MessageBatch
 
 
-class EstimatedCluster:
+class EncryptedCluster:
     """The events emitted so far for one estimated cluster, and its facts at the latest poll."""
 
     def __init__(self, facts: ClusterFacts) -> None:
@@ -39,15 +39,15 @@ class EstimatedCluster:
         return self.facts.confirmed and not is_absent and not self.findings.is_pending
 
 
-class EstimatedWatch:
+class EncryptedWatch:
     """Polls the estimated clusters once a second of capture time, and less often while they are idle."""
 
     def __init__(self, dissection: Dissection, *, has_view: bool) -> None:
         self._dissection = dissection
         self._has_view = has_view
-        self._found = EstimatedClusters()
-        self.clusters: dict[EstimatedAnalysis, EstimatedCluster] = {}
-        self.pace = EstimatedPace(dissection.observations)
+        self._found = EncryptedClusters()
+        self.clusters: dict[EncryptedAnalysis, EncryptedCluster] = {}
+        self.pace = EncryptedPace(dissection.observations)
 
     def note(self, batch: MessageBatch) -> None:
         """Record the failed connection attempts in a batch."""
@@ -70,7 +70,7 @@ class EstimatedWatch:
         known, self.clusters = self.clusters, {}
         for number, analysis in enumerate(self._present(now_ns)):
             facts = analysis.facts(now_ns)
-            cluster = self.clusters[analysis] = known.get(analysis) or EstimatedCluster(facts)
+            cluster = self.clusters[analysis] = known.get(analysis) or EncryptedCluster(facts)
             cluster.facts = facts
             for leadership in facts.leaders:
                 if leadership.first.time_ns > cluster.leader_ns:
@@ -82,7 +82,7 @@ class EstimatedWatch:
         is_settled = bool(self.clusters) and all(cluster.is_settled for cluster in self.clusters.values())
         self.pace.polled(now_ns, self._dissection.encrypted, is_settled=is_settled)
 
-    def _present(self, now_ns: int) -> list[EstimatedAnalysis]:
+    def _present(self, now_ns: int) -> list[EncryptedAnalysis]:
         return self._found.present(self._dissection.observations, self._dissection.encrypted, now_ns)
 
     def _refresh(self, now_ns: int) -> None:

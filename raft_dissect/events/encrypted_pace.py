@@ -19,7 +19,7 @@ _MAX_INTERVAL_NS = 3600 * SECOND_NS
 """Even an idle cluster is polled this often, because its round-trip times may change."""
 
 
-class EstimatedPace:
+class EncryptedPace:
     """The polling schedule. It depends only on the packets, so a file yields the same events as the live capture."""
 
     def __init__(self, observations: Observations) -> None:

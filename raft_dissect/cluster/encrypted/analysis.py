@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.estimated.backlogs import backlogs
+from raft_dissect.cluster.encrypted.backlogs import backlogs
 from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Leadership, LeaderUnknown, ServerFact, Silence
 from raft_dissect.cluster.leadership.timeouts import DQLITE, from_heartbeat
 from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, RaftLink, topology
@@ -22,7 +22,7 @@ from raft_dissect.values import Endpoint, Place
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.estimated.discovery import EstimatedClusters
+    from raft_dissect.cluster.encrypted.discovery import EncryptedClusters
     from raft_dissect.cluster.facts import Backlog, LeaderlessEnd, ServerName
     from raft_dissect.observed.observations import Observations
     from raft_dissect.tls.estimates.links import EncryptedLink
@@ -32,10 +32,10 @@ _MIN_REQUESTS = 3
 """Minimum number of unanswered requests for a follower to count as silent."""
 
 
-class EstimatedAnalysis:
+class EncryptedAnalysis:
     """The counterpart of `Analysis` for encrypted traffic. Servers are named by host, and every term is 0."""
 
-    def __init__(self, clusters: EstimatedClusters, observations: Observations) -> None:
+    def __init__(self, clusters: EncryptedClusters, observations: Observations) -> None:
         self._clusters = clusters
         self._observations = observations
         self.hosts: set[str] = set()

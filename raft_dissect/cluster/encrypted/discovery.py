@@ -14,7 +14,7 @@ from raft_dissect.values import Endpoint, HostNotice, ProcessEvent, TransportEve
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.cluster.estimated.analysis import EstimatedAnalysis
+    from raft_dissect.cluster.encrypted.analysis import EncryptedAnalysis
     from raft_dissect.cluster.facts import Backlog, Unreached
     from raft_dissect.observed.observations import Observations
     from raft_dissect.tls.estimates.traffic import EncryptedTraffic
@@ -32,14 +32,14 @@ _MANY_ATTEMPTS = 8
 """Minimum number of connection attempts to a single host. Fewer attempts could come from any client."""
 
 
-class EstimatedClusters:
+class EncryptedClusters:
     """Collects failed connection attempts that belong to no cluster yet, and groups hosts into clusters on demand."""
 
     def __init__(self) -> None:
         self.reach = Reachability()
         self.changes = 0
         """The number of failed connection attempts."""
-        self._known: list[EstimatedAnalysis] = []
+        self._known: list[EncryptedAnalysis] = []
 
     def feed(self, batch: MessageBatch) -> None:
         """Record the transport, ARP, ICMP and process events of a batch."""
@@ -60,7 +60,7 @@ class EstimatedClusters:
 
     def present(
         self, observations: Observations, traffic: EncryptedTraffic | None, end_ns: int
-    ) -> list[EstimatedAnalysis]:
+    ) -> list[EncryptedAnalysis]:
         """Return the clusters at `end_ns`. A cluster keeps its object identity when it gains hosts or is confirmed."""
         groups = [] if traffic is None else traffic.groups()
         found = [
@@ -78,8 +78,8 @@ class EstimatedClusters:
         )
         if not found:
             return self._known
-        from raft_dissect.cluster.estimated.analysis import (
-            EstimatedAnalysis,  # imported lazily: start-up time
+        from raft_dissect.cluster.encrypted.analysis import (
+            EncryptedAnalysis,  # imported lazily: start-up time
         )
 
         known, self._known = self._known, []
@@ -89,7 +89,7 @@ class EstimatedClusters:
                 for old in known
                 if old.hosts & hosts and (old.ports & ports or not old.ports) and old not in self._known
             )
-            analysis = next(same, None) or EstimatedAnalysis(self, observations)
+            analysis = next(same, None) or EncryptedAnalysis(self, observations)
             analysis.update(hosts, ports, traffic, transfers, is_confirmed=is_confirmed)
             self._known.append(analysis)
         return self._known
@@ -151,7 +151,7 @@ class EstimatedClusters:
 def _transfers(observations: Observations, traffic: EncryptedTraffic | None, end_ns: int) -> list[tuple[int, Backlog]]:
     if traffic is None:
         return []
-    from raft_dissect.cluster.estimated.backlogs import transfers  # imported lazily: start-up time
+    from raft_dissect.cluster.encrypted.backlogs import transfers  # imported lazily: start-up time
 
     return list(transfers(traffic, observations, end_ns))
 
