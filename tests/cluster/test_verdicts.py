@@ -71,5 +71,5 @@ def test_a_cluster_without_voters_holds_no_election():
 
 def test_the_exit_of_a_traced_server_needs_no_raft_traffic():
     """The only voter of two members is killed."""
-    (finding,), _ = root_causes("sole-voter-exits.inside.pcapng.xz")
+    (finding,), _ = root_causes(TEST_DATA / "sole-voter-exits.pcapng.xz")
     assert (finding.kind, finding.servers) == ("server_down", ("10.77.0.1",))

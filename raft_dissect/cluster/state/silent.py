@@ -159,7 +159,9 @@ class _Server:
             elif (vanished := self._vanished(first)) is not None:
                 yield vanished
             elif idle is not None and (asked := self._unanswered_client(idle)):
-                yield self._episode(asked, first, idle.until)
+                # A client gets its response on its own connection, where a lost request would show as a retransmission.
+                episode = self._episode(asked, first, idle.until)
+                yield episode.observing("observer answered") if evidence.sees_tcp else episode
 
     def _unanswered_client(self, idle: SilentPeriod) -> Place | None:
         asked = self._unanswered(self._evidence.at_port(self._name, "sent"), idle)
