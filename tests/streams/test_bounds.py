@@ -149,7 +149,7 @@ def test_excess_half_open_connections_are_evicted_before_the_working_one(
     assert outcome.limits == {
         "more than 50 connections; the longest idle ones are no longer tracked",
     }
-    assert outcome.peak < MEBIBYTE
+    assert outcome.peak < 1.5 * MEBIBYTE  # about 1 MB with eviction, and 2 MB without
 
 
 def test_connections_that_are_reset_immediately_are_evicted_like_others(monkeypatch: pytest.MonkeyPatch) -> None:
