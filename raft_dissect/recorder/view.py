@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple, cast
 
+from raft_dissect.capture.member_files import parse_members
 from raft_dissect.live.metrics.known import RecorderState
 from raft_dissect.live.view import View
 from raft_dissect.recorder.bundles import Bundles
@@ -15,14 +17,15 @@ from raft_dissect.recorder.finisher import Finisher
 from raft_dissect.recorder.hook import Hook
 from raft_dissect.recorder.incidents import Folding, Incident, Signature
 from raft_dissect.recorder.manifest import Manifest, finding_record, parse_time, read_manifest, time_text
-from raft_dissect.recorder.members import members_file, members_of
 from raft_dissect.recorder.ring import Ring
 from raft_dissect.recorder.writer import RingWriter
 from raft_dissect.report.names import ServerNames
 from raft_dissect.util.units import SECOND_NS, duration
+from raft_dissect.values import Member
+from raft_dissect.wire import client_table, table
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
     from datetime import tzinfo
     from pathlib import Path
 
@@ -36,9 +39,12 @@ if TYPE_CHECKING:
     from raft_dissect.recorder.incidents import ClosedBy
     from raft_dissect.recorder.manifest import FindingRecord
     from raft_dissect.values import MemberList
+    from raft_dissect.values.members import MemberRole
+    from raft_dissect.wire import ConfigurationServer
 
 _IDLE_NS = 120 * SECOND_NS
 """Even a spare exchanges packets with the leader more often than this."""
+_ROLE_NUMBERS = {role: number for number, role in client_table.ROLES.items()}
 
 
 class Settings(NamedTuple):
@@ -240,3 +246,24 @@ def _folding_of(bundles: Bundles) -> Folding:
             for record in manifest.findings:
                 folding.remember(Signature.of(record), name, parse_time(manifest.opened))
     return folding
+
+
+def members_of(servers: Iterable[ConfigurationServer]) -> tuple[Member, ...]:
+    """The members of a Raft configuration."""
+    return tuple(
+        Member(server.address, cast("MemberRole | None", table.ROLES.get(server.role)), server.id) for server in servers
+    )
+
+
+def members_file(members: Iterable[Member]) -> bytes | None:
+    """Return the list as JSON with the keys of go-dqlite's cluster.yaml; None if `--members` would reject it."""
+    records = [
+        {"Address": member.address, "ID": member.id, "Role": member.role and _ROLE_NUMBERS[member.role]}
+        for member in members
+    ]
+    content = json.dumps(records, indent=2).encode() + b"\n"
+    try:
+        parse_members(content)
+    except ValueError:
+        return None
+    return content

@@ -8,7 +8,7 @@ import pytest
 
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.dissection import Dissection
-from raft_dissect.events import Watch, encrypted_pace, findings
+from raft_dissect.events import Watch, findings
 from raft_dissect.events.driver import WatchDriver
 from raft_dissect.events.watch import TICK_NS
 from raft_dissect.values import Packet
@@ -25,7 +25,7 @@ REQUEST, RESPONSE = 81, 65
 
 @pytest.fixture(autouse=True)
 def _soon_idle(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(encrypted_pace, "_IDLE_NS", 4 * SECOND)
+    monkeypatch.setattr("raft_dissect.events.encrypted._IDLE_NS", 4 * SECOND)
 
 
 def rounds(fault: str, seconds: int) -> Iterator[tuple[int, int, int, int]]:
@@ -80,7 +80,7 @@ def live(packets: list[Packet]) -> Iterator[tuple[int, list, Watch]]:
 def test_a_fault_after_a_long_idle_time_is_reported_without_delay(fault: str, monkeypatch: pytest.MonkeyPatch) -> None:
     packets = encrypted(fault)
     found = from_file(packets)
-    monkeypatch.setattr(encrypted_pace, "_IDLE_NS", 1000 * SECOND)
+    monkeypatch.setattr("raft_dissect.events.encrypted._IDLE_NS", 1000 * SECOND)
     assert found == [(now_ns, event) for now_ns, events, _ in live(packets) for event in events]
     assert found[-1][0] > START + IDLE * SECOND
 

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 from itertools import groupby
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit import REASONS, Reason
 from raft_dissect.audit.rules.leaks import UNUSED
-from raft_dissect.report.audit.chains import chains
 from raft_dissect.report.audit.words import LEVELS, evaluations, explained, group, level, sentence
 from raft_dissect.report.names import ServerNames
 from raft_dissect.report.text.page import Page
@@ -17,13 +16,14 @@ from raft_dissect.util.escape import visible
 from raft_dissect.util.units import counted
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from raft_dissect.audit import AuditFinding, Rule, Tally, Verdicts
     from raft_dissect.report.audit.words import Audited, Level
     from raft_dissect.report.text.terminal import Style
     from raft_dissect.report.times import Clock
     from raft_dissect.values import Place
+
 
 _MAX_FINDINGS = 5
 """Maximum number of findings shown per rule and level; the JSON output has all of them."""
@@ -264,3 +264,44 @@ def _skips(tally: Tally) -> Counter[Reason]:
     if tally.rule.id == "LM-03":
         del skips["earlier_history"]
     return skips
+
+
+class Chain(NamedTuple):
+    """The root-cause findings of one rule and level, and their consequences."""
+
+    rule: Rule
+    level: Level
+    findings: list[AuditFinding]
+    consequences: list[AuditFinding]
+    """The consequences, in time order."""
+
+
+def chains(findings: Sequence[AuditFinding]) -> list[Chain]:
+    """Return the chains sorted by severity, then by time. A chain is as severe as its worst consequence."""
+    first: dict[tuple[int, str], AuditFinding] = {}  # by cluster and rule
+    for finding in sorted(findings, key=lambda finding: finding.place):
+        first.setdefault((finding.cluster, finding.rule.id), finding)
+    found: dict[tuple[Rule, Level], Chain] = {}
+    consequences = []
+    for finding in findings:
+        root = _root(finding, first)
+        if root is finding:
+            key = finding.rule, level(finding)
+            found.setdefault(key, Chain(*key, [], [])).findings.append(finding)
+        else:
+            consequences.append((root, finding))
+    for root, finding in consequences:
+        found[root.rule, level(root)].consequences.append(finding)
+    return sorted(found.values(), key=_order)
+
+
+def _root(finding: AuditFinding, first: Mapping[tuple[int, str], AuditFinding]) -> AuditFinding:
+    """Return the root cause of a finding, which may be the finding itself."""
+    causes = (first.get((finding.cluster, id_)) for id_ in finding.rule.follows)
+    earlier = [cause for cause in causes if cause is not None and cause.place <= finding.place]
+    return _root(min(earlier, key=lambda cause: cause.place), first) if earlier else finding
+
+
+def _order(chain: Chain) -> tuple[int, object]:
+    levels = map(level, (*chain.findings, *chain.consequences))
+    return min(map(LEVELS.index, levels)), chain.findings[0].place
