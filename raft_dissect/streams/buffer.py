@@ -12,13 +12,15 @@ if TYPE_CHECKING:
 
 _NONE: deque[tuple[int, int, Place]] = deque(maxlen=0)
 """Shared by all empty buffers, because nearly all buffers are empty and an empty deque takes 760 bytes."""
+_EMPTY = bytearray()
+"""Shared in the same way, and never written to."""
 
 
 class Buffer:
     __slots__ = ("_segments", "content", "position")
 
     def __init__(self) -> None:
-        self.content = bytearray()
+        self.content = _EMPTY
         self.position = 0
         """Stream position of the first byte."""
         self._segments = _NONE  # position, order and place of each packet's bytes
@@ -50,7 +52,7 @@ class Buffer:
         """Append a chunk, except for its first `used` bytes."""
         if not self.content:
             self.position = chunk.position + used
-            self._segments = deque()
+            self._segments, self.content = deque(), bytearray()
         self._segments.append((chunk.position, chunk.order, chunk.place))
         self.content += chunk.data[used:]
 
@@ -61,6 +63,7 @@ class Buffer:
         segments = self._segments
         if not self.content:
             segments = self._segments = _NONE
+            self.content = _EMPTY
         while len(segments) > 1 and segments[1][0] <= self.position:
             segments.popleft()
 

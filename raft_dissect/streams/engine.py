@@ -277,10 +277,11 @@ class Engine:
         self._waiting.clear()
         self._lingering.clear()
         self._fragments.close()
-        for connection in self._connections():
+        connections = self._connections()
+        self._fast.forget()  # first, so that each connection's memory is free for the events of the next
+        for connection in connections:
             self._end(connection, "capture_end")
             connection.forget()
-        self._fast.forget()
         self._batch.begin(b"", 0)  # free the last block, so that later stages can reuse its memory
         return self._take_events()
 

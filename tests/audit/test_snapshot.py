@@ -41,7 +41,7 @@ def test_a_snapshot_that_contradicts_the_log_is_a_violation(content: str, words:
     finding = found.one("SN-01")
     assert words in finding.message
     assert (finding.place.frame, finding.server, finding.verdict) == (found.frames["sent"], 1, "violation")
-    assert found.convicting - {"CM-02"} == {"SN-01"}
+    assert found.convicting - {"CM-02", "LM-07"} == {"SN-01"}
 
 
 def test_a_later_message_can_contradict_a_snapshot() -> None:

@@ -113,7 +113,7 @@ class Coverage:
         self.ends = Peak(place)
         """The highest sum of prev_log_index and the entry count."""
         self.messages = 0
-        self.vote_requests: list[VoteRequest | None] = []
+        self.vote_requests: tuple[VoteRequest | None, ...] = ()
         """The vote requests in order, with None for each one that is truncated or has an unknown sender."""
         self.voted = 0
         """The number of vote responses."""

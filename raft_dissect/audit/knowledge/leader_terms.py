@@ -9,6 +9,7 @@ from raft_dissect.audit.judge import GRACE_NS
 from raft_dissect.audit.knowledge.indexes import Ends, Indexes
 from raft_dissect.audit.knowledge.runs import Runs
 from raft_dissect.audit.knowledge.sightings import SeenIndex
+from raft_dissect.audit.knowledge.terms import evict_terms
 from raft_dissect.util.bounded import of_term
 from raft_dissect.wire import table
 
@@ -194,6 +195,8 @@ class LeaderTerms:
     def __init__(self) -> None:
         self._by_term: dict[int, dict[int, LeaderTerm]] = {}  # by term and leader
         self._recent: deque[LeaderTerm] = deque()
+        self.forgotten = -1
+        """The highest term that has been evicted."""
 
     def of(self, leader: int, term: int) -> LeaderTerm | None:
         return self._by_term.get(term, _NONE).get(leader)
@@ -268,7 +271,12 @@ class LeaderTerms:
         return leadership
 
     def _begun(self, leader: int, term: int, place: Place) -> LeaderTerm:
+        if term <= self.forgotten:
+            return LeaderTerm(leader, term, place)
+        if term not in self._by_term and self._recent:
+            self.forgotten = max(self.forgotten, evict_terms(self._by_term, len(self._recent[-1].sent)))
         leaders, forgotten = of_term(self._by_term, term)
+        self.forgotten = max(self.forgotten, forgotten)
         leadership = leaders.get(leader)
         if leadership is None:
             leadership = LeaderTerm(leader, term, place)

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from raft_dissect.audit.step import Step
     from raft_dissect.values import Place
 
-MAX_PAIRS = 1024
+MAX_PAIRS = 512
 """Maximum number of leader-follower pairs to retain; those of the earliest leaders are evicted first."""
 _MAX_RECENT = 256
 """The number of recent acknowledgements and commit indexes to retain per pair."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.audit.knowledge.pairs import MAX_PAIRS
 from raft_dissect.util.bounded import get_or_create, put_last
 
 if TYPE_CHECKING:
@@ -99,7 +100,7 @@ class Reconnects:
 
     def attempt(self, key: Hashable, attempt: Attempt) -> Storm | None:
         """Record a connection, and return the storm that it starts, if any."""
-        pair = get_or_create(self._pairs, key, _Pair)
+        pair = get_or_create(self._pairs, key, _Pair, MAX_PAIRS)
         put_last(pair.latest, attempt, STORM_CONNECTIONS)
         if pair.storm is not None:
             pair.storm.add(attempt)

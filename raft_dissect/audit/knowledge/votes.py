@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
+from raft_dissect.audit.knowledge.terms import evict_terms
 from raft_dissect.util.bounded import of_term, put
 from raft_dissect.wire import table
 
@@ -122,7 +123,7 @@ class Votes:
         if step.type == table.REQUEST_VOTE:
             request = step.vote_request
             if not step.coverage.forgets_requests:
-                step.coverage.vote_requests.append(request)
+                step.coverage.vote_requests += (request,)
             if request is None:
                 if step.sender is not None:
                     put(self._pre_voters, step.sender, None)
@@ -204,9 +205,10 @@ class Votes:
         return term <= self._forgotten
 
     def _of_term(self, known: dict[int, dict[K, V]], term: int) -> dict[K, V]:
+        rounds = next(reversed(self._rounds.values()), _NO_ROUNDS)
+        evicted = evict_terms(known, max((len(round_.requests) for round_ in rounds.values()), default=0))
         found, forgotten = of_term(known, term)
-        if forgotten > self._forgotten:
-            self._forgotten = forgotten
+        self._forgotten = max(self._forgotten, evicted, forgotten)
         return found
 
     def last_pre_vote(self, candidate: int, voter: int) -> VoteRequest | None:

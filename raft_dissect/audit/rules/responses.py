@@ -347,7 +347,9 @@ class ResponseRules(Group):
         is_seen = knowledge.from_bootstrap or any(
             coverage.lowest_term is not None and coverage.lowest_term < term for coverage in connections
         )
-        if pair is not None and pair.truncated_request is not None:
+        if term <= knowledge.leader_terms.forgotten or (pair is None and knowledge.pairs.forgets):
+            reason = "forgotten"
+        elif pair is not None and pair.truncated_request is not None:
             reason = "cut_short"
         elif connections and not is_seen:
             reason = "earlier_history"
