@@ -287,8 +287,10 @@ class LivenessRules(Group):
         if candidate is None or voter is None or term is None:
             return
         pair = candidate, voter
-        ballots = self._ballots.get(pair) or get_or_create(self._ballots, pair, _Ballots, _MAX_KNOWN)
         pre_vote = bool(step.fields.get("pre_vote", 0))
+        if not pre_vote and pair not in self._ballots:
+            return
+        ballots = self._ballots.get(pair) or get_or_create(self._ballots, pair, _Ballots, _MAX_KNOWN)
         if not pre_vote:
             ballots.places.clear()
         ballots.request = step.place if pre_vote else None
