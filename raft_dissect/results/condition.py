@@ -184,10 +184,21 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     if not steps and (doubt := facts.write_doubt) is not None:
         reason = f"{server(found.leader.leader)} is leader, but {_DOUBTS[doubt.kind].format(duration(doubt.seconds))}"
         return known._replace(state="unknown", reason=reason, next_step="capture for longer", has_doubts=True)
+    if not steps and facts.hosts and len(found.members.voters) == 1 < len(found.members.others):
+        return _without_promotions(known, found.members)
     was_elected = any(election.candidate == leader and election.term == term for election in facts.elections)
     since = found.leader.first if was_elected or found.leader != facts.leaders[0] else None
     faults = tuple(step.fault for step in steps if step.fault)
     return known._replace(state="degraded" if steps else "healthy", since=since, next_step=step, faults=faults)
+
+
+def _without_promotions(known: Condition, members: Quorum) -> Condition:
+    """Describe three or more members with one voter. dqlite's products promote two more as soon as they can."""
+    fault = f"only 1 of the {1 + len(members.others)} members is a voter"
+    action = "check that the leader can reach the others, and that they are promoted within a minute"
+    if not known.remarks:
+        return known._replace(state="unknown", reason=fault, next_step=action)
+    return known._replace(state="degraded", faults=(fault,), next_step=f"{fault}: {action}")
 
 
 def _joined(steps: Sequence[Step]) -> str | None:

@@ -137,6 +137,14 @@ def test_a_cluster_with_one_voter_is_healthy_while_that_voter_serves(capture, fa
 
 
 @pytest.mark.parametrize(
+    ("at", "probes", "state"), [(1, {3: "timeout"}, "degraded"), (3, {}, "unknown"), (1, None, "unknown")]
+)
+def test_three_members_with_one_voter_are_not_healthy(capture, at, probes, state):
+    """The products promote two members once there are three. A firewall on the third prevents that."""
+    assert health(capture(host(at, ("voter", "spare", "spare"), probes)))["state"] == state
+
+
+@pytest.mark.parametrize(
     ("facts", "state"),
     [
         (host(4, (*THREE, "standby"), {1: "refused", 2: "refused"}), "no_leader"),
