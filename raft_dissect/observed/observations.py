@@ -441,6 +441,7 @@ class Observations:
         Its refused connections are counted together with those seen in packets.
         """
         self.changes += 1
+        self.first_ns = self.first_ns or event.time_ns
         if event.kind != "connect_failed":
             self.lifecycle.append(event)
         elif event.error == "refused" and event.peer is not None and event.hosts:

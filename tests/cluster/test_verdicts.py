@@ -69,6 +69,13 @@ def test_a_cluster_without_voters_holds_no_election():
     assert (finding.kind, finding.servers, state) == ("no_election", ("10.66.0.14",), "unknown")
 
 
+def test_a_sole_voter_leaves_no_leader_from_its_exit_on(tmp_path):
+    members = tmp_path / "cluster.yaml"
+    members.write_text("- Address: 10.77.0.1:9000\n  ID: 1\n  Role: 0\n")
+    (facts,) = analyze(TEST_DATA / "sole-voter-exits.pcapng.xz", members=members).all_clusters
+    assert [gap.first for gap in facts.leaderless] == [absence.begun for absence in facts.absences]
+
+
 def test_the_exit_of_a_traced_server_needs_no_raft_traffic():
     """The only voter of two members is killed."""
     (finding,), _ = root_causes(TEST_DATA / "sole-voter-exits.pcapng.xz")

@@ -36,7 +36,7 @@ def settled(facts: ClusterFacts, last: Leaderless | None, evidence: Evidence | N
     originals = {gap.first: gap for gap in hidden}
     proven = {gap.first: originals.get(gap.first, gap) for gap in _past_outages(facts, ended, evidence)}
     if last is not None and verdict:
-        proven[last.first] = last
+        proven[last.first] = _since_sole_voter_stopped(facts, last)
     if not hidden and not proven:
         return facts
     leaderless = {gap.first: gap for gap in facts.leaderless if gap.first not in originals} | proven
@@ -44,6 +44,14 @@ def settled(facts: ClusterFacts, last: Leaderless | None, evidence: Evidence | N
         leaderless=tuple(sorted(leaderless.values())),
         leader_unknown=tuple(sorted(gap for gap in unknown if gap.first not in proven)),
     )
+
+
+def _since_sole_voter_stopped(facts: ClusterFacts, gap: Leaderless) -> Leaderless:
+    """Omit the time for which the only voter ran: it leads without sending anything."""
+    members = quorum(facts, gap.last)
+    if len(members.voters) == 1 and members.missing and members.missing[0].begun > gap.first:
+        return gap._replace(first=members.missing[0].begun, begins=False)
+    return gap
 
 
 def _past_outages(facts: ClusterFacts, ended: list[LeaderUnknown], evidence: Evidence | None) -> Iterator[Leaderless]:
