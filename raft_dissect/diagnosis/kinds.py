@@ -561,8 +561,9 @@ KINDS: dict[str, Kind] = {
     ),
     "leader_silent": Kind(
         "the leader's heartbeats paused for an election timeout, and the capture cannot show why",
-        peers.past_silences,
+        None,
         _CLIENT_EFFECTS,
+        evidence_detector=peers.past_silences,
         tracks_end=True,
         topics=("elections", "starvation"),
     ),

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknown, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.values import Place
 
 
@@ -46,7 +47,7 @@ def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
     )
 
 
-def past_silences(facts: ClusterFacts) -> Iterator[Finding]:
+def past_silences(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
     """Yield the latest ended periods without a visible leader that no single server or failed link explains."""
     gaps = [gap for gap in facts.leader_unknown if gap.cause in ("one_place", "voter_has_leader")]
     past = (absence for absence in facts.absences if absence.evidence == "isolated" and absence.ended)
@@ -61,7 +62,8 @@ def past_silences(facts: ClusterFacts) -> Iterator[Finding]:
         if after is not None and (isolated := [absence for absence in missing if absence.evidence == "isolated"]):
             yield _lost_contact(facts, gap, isolated)
         elif before and after and not missing and gap.first.file == gap.last.file and _is_outage(facts, gap):
-            yield _silent_leader(gap, before.leader, after.leader)
+            if _fell_silent(before.leader, gap, evidence):
+                yield _silent_leader(gap, before.leader, after.leader)
         elif lost := _lost_together(facts, gap, missing):
             yield _lost_contact(facts, gap._replace(last=min(gap.last, lost[0])), lost[1])
 
@@ -85,6 +87,15 @@ def _lost_together(
 def _is_outage(facts: ClusterFacts, gap: LeaderUnknown) -> bool:
     """Whether heartbeats paused for an election timeout. A much longer pause means that the observer was a spare."""
     return facts.timing.hung_ns <= gap.last.time_ns - gap.first.time_ns <= facts.timing.election_ns
+
+
+def _fell_silent(leader: ServerName, gap: LeaderUnknown, evidence: Evidence) -> bool:
+    """Whether the leader paused for long enough to count as hung. In TLS, a gap may only lack a known pattern."""
+    pauses = evidence.raft_from(leader).gaps(gap.first.time_ns, gap.last.time_ns)
+    return any(
+        last is None or until is None or until.time_ns - last.time_ns >= evidence.timing.hung_ns
+        for last, until in pauses
+    )
 
 
 def _lost_contact(facts: ClusterFacts, gap: LeaderUnknown, missing: Sequence[Absence]) -> Finding:

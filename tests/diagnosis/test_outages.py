@@ -93,6 +93,12 @@ def test_a_follower_reports_a_pause_in_the_heartbeats(tmp_path, pause, kinds):
     assert [kind for kind, _ in alarms("--members", members, file)] == kinds
 
 
+def test_a_leader_that_kept_sending_entries_is_not_called_silent():
+    """go-dqlite with a latency setting of 700 ms: tshark shows no pause of more than 1.9 s from the leader."""
+    events = run("events", "--json", str(TEST_DATA / "reported" / "slow-timers-under-load.wire.pcap.xz")).records
+    assert {event["event"] for event in events} == {"leader_estimated"}
+
+
 def test_an_outage_lasts_until_the_returned_voters_have_elected_a_leader():
     """The leader lost both followers for 50 s, and the capture ends 3 s after one of them is plugged in again."""
     (file,) = (TEST_DATA / "drills").glob("0101-*/at1.wire.pcap.gz")
