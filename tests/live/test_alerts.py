@@ -25,6 +25,8 @@ from tests.support.paths import ROOT, SITUATIONS, TEST_DATA
 if TYPE_CHECKING:
     from pathlib import Path
 
+pytestmark = pytest.mark.xdist_group("alerts")  # so that each outage is replayed once
+
 INTERVAL = 5
 """Seconds between scrapes."""
 UNPLUGGED, ONE_KILLED = "outages/unplugged.whole.pcapng.xz", "outages/one-killed.whole.pcapng.xz"

@@ -39,10 +39,10 @@ from pathlib import Path
 from raft_dissect.commands import record_service
 record_service.import_all(record_service._IMPORTED_LATER)
 before = set(sys.modules)
-from raft_dissect.recorder import bundles, members, reports
+from raft_dissect.recorder import bundles, reports, view
 bundle = Path(sys.argv[1])
 bundles.remove_reports(bundle)
-(bundle / "members.json").write_bytes(members.members_file([members.Member("10.0.0.1:9001", "voter", 1)]))
+(bundle / "members.json").write_bytes(view.members_file([view.Member("10.0.0.1:9001", "voter", 1)]))
 reports.finish_bundle(bundle, 1 << 30, timezone.utc)
 sys.exit(", ".join(sorted(set(sys.modules) - before)) or 0)
 """
