@@ -363,7 +363,8 @@ def figures() -> str:
 
     messages, tshark, report, *_ = row("small")
     encrypted = row("tls-days")
-    views, evident, named, false = row("**all**")
+    views, evident, named, false, _ = row("**all**")
+    solved, false_views = re.findall(r"^\| \*\*blind\*\* \| \| (.+) \| (.+) \|$", page, re.MULTILINE)[0]
     return (
         f"- `report` reads a burst of {messages} messages in {report.split()[0]} CPU seconds; tshark takes {tshark}.\n"
         f"- A day of encrypted heartbeats takes {encrypted[2]} CPU seconds and {encrypted[3]} MB, "
@@ -371,6 +372,8 @@ def figures() -> str:
         f"- `live` keeps up with {row('compiled | small')[0].removesuffix('/s')} small messages per second.\n"
         f"- With faults injected into real clusters, the cause was named in {named} of the {evident} captures that\n"
         f"  contained evidence of it. Of all {views} captures, {false} produced a false statement.\n"
+        f"- In a blind trial on incidents from public reports, `health --probe` named the cause or the faulty server\n"
+        f"  in {solved}. On {false_views.replace('/', ' of ')} members, it wrongly said `healthy`.\n"
     )
 
 
