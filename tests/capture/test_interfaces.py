@@ -66,11 +66,16 @@ LOOPBACK = [("lo", ETHERNET, "127.0.0.1"), ("any", SLL2, "::1")]
 OTHER_LOOPBACK = [("lo", ETHERNET, "::1"), ("any", SLL2, "127.0.0.1"), ("l*", ETHERNET, "127.0.0.1")]
 
 
+def both_ends_closed(captured):
+    """A FIN can be retransmitted, so this counts directions and not packets."""
+    return len({each.key for each in map(segment, captured.packets) if each.flags & 1}) == 2
+
+
 @pytest.mark.parametrize(("given", "link", "host"), [*LOOPBACK, *(OTHER_LOOPBACK if EVERY else [])])
 def test_a_connection_over_loopback_is_captured_once_and_whole(given: str, link: int, host: str) -> None:
     with open_interfaces([given]) as capture:
         port = exchange(1_000_000, host)
-        captured = capture_until(capture, lambda so_far: sum(segment(p).flags & 1 for p in so_far.packets) == 2)
+        captured = capture_until(capture, both_ends_closed)
     assert captured.problems == []
     assert {packet.link_type for packet in captured.packets} == {link}
     assert [packet.frame for packet in captured.packets] == list(range(1, len(captured.packets) + 1))
@@ -89,7 +94,7 @@ def test_a_connection_over_loopback_is_captured_once_and_whole(given: str, link:
 def test_the_engine_reads_live_packets_like_those_of_a_file() -> None:
     with open_interfaces(["lo"]) as capture:
         exchange(1000)
-        captured = capture_until(capture, lambda so_far: sum(segment(p).flags & 1 for p in so_far.packets) == 2)
+        captured = capture_until(capture, both_ends_closed)
     dissection = Dissection(captured.packets)
     assert [event for event in dissection if isinstance(event, StreamClosed)] == []
     assert dissection.statistics.streams == {"unknown": 1}
