@@ -52,6 +52,3 @@ def timing(election_timeout_seconds: float) -> Timing:
         reconnect_ns=2 * timeout_ns + 4 * SECOND_NS,
         election_ns=4 * timeout_ns + SECOND_NS,
     )
-
-
-DEFAULT_TIMING = timing(DQLITE)

@@ -115,7 +115,7 @@ def translated_sources(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
 
 
 def unresolved_addresses(facts: ClusterFacts) -> Iterator[Finding]:
-    """Yield a note for the addresses that the servers keep asking for in vain, if a member may be out of sight."""
+    """Yield a note for addresses whose ARP requests or neighbour solicitations get no reply; one may be a member's."""
     end = facts.end
     if end is None or not facts.unresolved:
         return
