@@ -8,6 +8,7 @@ import shutil
 import socket
 import sys
 import threading
+from contextlib import suppress
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
@@ -37,8 +38,11 @@ prepared_once = cache(pyshark_setup._prepare)
 
 def children() -> set[int]:
     """The PIDs of this process's children that have not been reaped."""
-    lists = Path("/proc/self/task").glob("*/children")
-    return {int(number) for each in lists for number in each.read_text().split()}
+    found: set[int] = set()
+    for thread in Path("/proc/self/task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):  # a thread stays listed for a moment after join()
+            found.update(map(int, (thread / "children").read_text().split()))
+    return found
 
 
 def open_files() -> int:
