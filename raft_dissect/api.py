@@ -99,7 +99,7 @@ def health(
     from raft_dissect.results.condition import conditions
 
     report = analyze(source, ports=ports, layout=layout, tls_keys=tls_keys, via_tshark=via_tshark, members=members)
-    found = conditions(report, ports or (), servers)
+    found = conditions(report, least=servers)
     return Health(worst(found), found)
 
 

@@ -9,14 +9,21 @@ import struct
 from typing import TYPE_CHECKING
 
 from raft_dissect.capture.drops import encode_drop, interval
-from raft_dissect.capture.pcapng_blocks import ENHANCED_PACKET, EVENTS_INTERFACE, INTERFACE, SECTION, STATISTICS
+from raft_dissect.capture.pcapng_blocks import (
+    ENHANCED_PACKET,
+    EVENTS_INTERFACE,
+    INTERFACE,
+    PORTS_COMMENT,
+    SECTION,
+    STATISTICS,
+)
 from raft_dissect.capture.process_records import encode_record
 from raft_dissect.capture.records import OF_PROCESS
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import CaptureProblem, Packet
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Collection, Iterable, Iterator
 
     from raft_dissect.values import ProcessEvent, TimePassed
 
@@ -53,7 +60,10 @@ def pcapng_block(kind: int, body: bytes, options: bytes = b"") -> bytes:
     return struct.pack("<I", kind) + length + body + length
 
 
-def section_block(options: bytes = b"") -> bytes:
+def section_block(options: bytes = b"", ports: Collection[int] | None = None) -> bytes:
+    """Encode a Section Header Block. `ports` are the Raft ports to which the recording was restricted, if any."""
+    if ports:
+        options += option(COMMENT, PORTS_COMMENT + ",".join(map(str, sorted(ports))).encode())
     return pcapng_block(SECTION, struct.pack("<IHHq", _BYTE_ORDER_MAGIC, 1, 0, _UNKNOWN_LENGTH), options)
 
 
@@ -90,14 +100,16 @@ def pcap_file(packets: Iterable[Packet], link_type: int) -> Iterator[bytes]:
 
 
 def pcapng_file(
-    items: Iterable[Packet | ProcessEvent | TimePassed | CaptureProblem], process_link_type: int | None = None
+    items: Iterable[Packet | ProcessEvent | TimePassed | CaptureProblem],
+    process_link_type: int | None = None,
+    ports: Collection[int] | None = None,
 ) -> Iterator[bytes]:
     """Yield the bytes of a pcapng file with packets of any link types, preserving their frame numbers.
 
     Packets from processes have the `OF_PROCESS` flag in their link type. Process events are written only if there is a
     `process_link_type` for their interface. Each `CaptureProblem` must be a report of dropped packets.
     """
-    yield section_block()
+    yield section_block(ports=ports)
     if process_link_type is not None:
         yield _interface(process_link_type, EVENTS_INTERFACE.encode())
     first_interface = int(process_link_type is not None)

@@ -18,6 +18,7 @@ from raft_dissect.capture.pcapng_blocks import (
     LAYOUTS,
     MAX_INTERFACES,
     PACKET,
+    PORTS_COMMENT,
     SECRETS,
     SECTION,
     SIMPLE_PACKET,
@@ -38,6 +39,8 @@ from raft_dissect.values import Place, TlsSecrets
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from raft_dissect.capture.inferred_events import InferredEvents
     from raft_dissect.capture.records import Item
 
@@ -47,7 +50,10 @@ _OPTION_NAME = 2
 _OPTION_TSRESOL = 9
 _OPTION_TSOFFSET = 14
 
-_DROP_RECORD = b"dropped packets="
+_OWN_RECORD = re.compile(rb"dropped packets=|recording")
+"""Matches the comments that a live capture stores in the statistics blocks of an ordinary interface."""
+_PORTS = re.compile(re.escape(PORTS_COMMENT) + rb"(\d{1,5}(?:,\d{1,5})*)")
+_LARGEST_OWN_HEADER = 4096
 _PROCESS = re.compile(rb".*\[\d+\]", re.DOTALL)
 """Matches the interface names that `live --process` gives to processes."""
 _LARGEST_TIME = 2**62
@@ -172,7 +178,7 @@ class PcapngReader(RecordReader):
         elif block_type == INTERFACE:
             self._end_block(buffer, items)  # events are inferred only while the file has a single process
             self._add_interface(buffer, start, stop)
-        elif block_type == STATISTICS and (self._event_interfaces or buffer.find(_DROP_RECORD, start, stop) >= 0):
+        elif block_type == STATISTICS and (self._event_interfaces or _OWN_RECORD.search(buffer, start, stop)):
             self._take_record(buffer, start, stop, items)
         elif block_type == SECRETS:
             self._take_secrets(buffer, start, stop, items)
@@ -242,13 +248,13 @@ class PcapngReader(RecordReader):
             items.append(TlsSecrets(buffer[start : min(start + length, stop)]))
 
     def _take_record(self, buffer: bytes, start: int, stop: int, items: list[Item]) -> None:
-        """Read the process event or the report of dropped packets in an Interface Statistics Block."""
+        """Read the process event, the time marker or the report of dropped packets in an Interface Statistics Block."""
         from raft_dissect.capture.drops import decode_drop  # imported lazily: few files record drops
         from raft_dissect.capture.process_records import decode_record
 
         _check_body("an Interface Statistics Block", stop - start, self._layout.statistics.size)
         number, high, low = self._layout.statistics.unpack_from(buffer, start)
-        if number not in self._event_interfaces and buffer.find(_DROP_RECORD, start, stop) < 0:
+        if number not in self._event_interfaces and not _OWN_RECORD.search(buffer, start, stop):
             return
         interface = self._interface(number)
         time_ns = (high << 32 | low) * interface.multiplier // interface.divisor + interface.offset_ns
@@ -259,7 +265,7 @@ class PcapngReader(RecordReader):
         comment, place = options.get(_OPTION_COMMENT, b""), Place(time_ns, self.frame, self.file)
         if drop := decode_drop(comment, place):
             items.append(drop)
-        elif number in self._event_interfaces:
+        elif number in self._event_interfaces or comment == b"recording":
             items.append(decode_record(comment, place))
 
     def _interface(self, number: int) -> Interface:
@@ -305,6 +311,15 @@ class PcapngReader(RecordReader):
 
         self._processes += 1
         self._inferred = InferredEvents() if self._processes == 1 and not self._event_interfaces else None
+
+
+def recorded_ports(peek: Callable[[int], bytes]) -> frozenset[int]:
+    """Return the Raft ports that a file's first section header lists. `peek` returns at least that many first bytes."""
+    head = peek(SMALLEST_BLOCK)
+    length = int.from_bytes(head[4:BODY], "little")
+    match = _PORTS.search(peek(length), 0, length) if length <= _LARGEST_OWN_HEADER else None
+    ports = frozenset(map(int, match[1].split(b","))) if match else frozenset()
+    return ports if all(0 < port < 1 << 16 for port in ports) else frozenset()
 
 
 def _section_layout(buffer: bytes, position: int) -> BlockLayout:

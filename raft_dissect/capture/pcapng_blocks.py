@@ -28,6 +28,8 @@ COUNTED_AS_FRAMES = frozenset({9, 0x00000BAD, 0x40000BAD})
 """Blocks without a packet that Wireshark numbers like packets: systemd journal entries and custom blocks."""
 EVENTS_INTERFACE = "raft_dissect process events"
 """The name of the packetless interface whose statistics blocks hold process events."""
+PORTS_COMMENT = b"raft_dissect ports="
+"""The start of the section comment that lists the Raft ports of a recording."""
 
 SMALLEST_BLOCK = 12
 BODY = 8

@@ -86,6 +86,12 @@ class Capture:
         return [source.path for source in self._sources]
 
     @property
+    def ports(self) -> list[int] | None:
+        """The Raft ports to which the recordings were restricted; None unless every file lists its ports."""
+        listed = [source.ports for source in self._sources]
+        return sorted({port for ports in listed for port in ports}) if all(listed) else None
+
+    @property
     def size(self) -> int | None:
         """Total size of the files on disk in bytes; None if any file is being followed or is not a regular file."""
         sizes = [source.size for source in self._sources if source.size is not None]

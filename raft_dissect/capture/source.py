@@ -21,6 +21,7 @@ from raft_dissect.capture.compression import (
 from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.formats import HEAD_SIZE, MAGIC_SIZE, reader_class
 from raft_dissect.capture.order import in_order
+from raft_dissect.capture.pcapng import PcapngReader, recorded_ports
 from raft_dissect.capture.stream import PeekableStream
 from raft_dissect.capture.terminal import FromTerminal, is_only_banner, went_through_terminal
 from raft_dissect.values import CaptureProblem, ProcessEvent, TimePassed
@@ -66,6 +67,8 @@ class CaptureFile:
         self.size: int | None = None
         self.first_time_ns = BEFORE_ALL_TIMES
         """The time of the first packet; `BEFORE_ALL_TIMES` if it is unknown until the file is read."""
+        self.ports: frozenset[int] = frozenset()
+        """The Raft ports to which the recording was restricted; empty if the file does not list any."""
         self._opened: _OpenFile | None = None
 
     @property
@@ -79,7 +82,7 @@ class CaptureFile:
         # faulted in each time. This block is never touched, so it costs no memory.
         bytes(_LARGE_BLOCK)
         self._opened = _OpenFile(self.path, follow=self._follow)
-        self.size = self._opened.size
+        self.size, self.ports = self._opened.size, self._opened.ports()
         if self.size is not None and self.path != STANDARD_INPUT and not keep_open:
             self.first_time_ns = _first_time(self._opened)
             self._opened.close()
@@ -167,6 +170,13 @@ class _OpenFile:
     @property
     def was_stopped(self) -> bool:
         return self._followed is not None and self._followed.stopped
+
+    def ports(self) -> frozenset[int]:
+        """Return the Raft ports in the file's header. Nothing must have been read yet."""
+        try:
+            return recorded_ports(self.content.peek) if self.reader_class is PcapngReader else frozenset()
+        except (CompressionError, OSError):
+            return frozenset()  # the error is reported later, when the file is read
 
     def stop_following(self) -> None:
         if self._followed:

@@ -17,6 +17,8 @@ from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Place, ProcessEvent, TimePassed
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from raft_dissect.capture.capturing import Capturing
     from raft_dissect.capture.interfaces.ring_scan import RingColumns
     from raft_dissect.values import CaptureProblem
@@ -29,7 +31,7 @@ _MODE = 0o600
 """Files are accessible only to their owner, as in Wireshark, because packets contain private data."""
 _RETRY_SECONDS = 2.0
 _MARK_NS = 5_000_000_000
-"""Interval between time markers in an idle process recording. They preserve its length if the writer is killed."""
+"""Interval between time markers in an idle recording. They preserve its length if the writer is killed."""
 _ROOM = 1 << 20
 """Free bytes required to resume after a full disk. A lower threshold would create many small files."""
 
@@ -56,8 +58,10 @@ class CaptureWriter:
     Packets are in the file as soon as `write` returns.
     """
 
-    def __init__(self, path: str, capture: Capturing, rotation: Rotation = NO_ROTATION) -> None:
-        """Create the first file. Its suffix, .pcapng or .pcap, selects the format.
+    def __init__(
+        self, path: str, capture: Capturing, rotation: Rotation = NO_ROTATION, ports: Collection[int] | None = None
+    ) -> None:
+        """Create the first file. Its suffix, .pcapng or .pcap, selects the format. Only pcapng stores the `ports`.
 
         Raises UnavailableError if the current user cannot write it. Raises CaptureError for another suffix, for .pcap
         with several link types, for a rotation without a size or time limit, and for an existing file.
@@ -66,7 +70,7 @@ class CaptureWriter:
             raise CaptureError(path, "a limit on the number of files requires a size or a time at which to rotate")
         self._path = Path(path)
         self._rotation = rotation
-        self._format = _format(path, capture)
+        self._format = _format(path, capture, ports)
         self.path = self._path
         """The current file, or the last one."""
         self._kept: deque[Path] = deque(maxlen=rotation.files or 1)
@@ -149,7 +153,7 @@ class CaptureWriter:
         return None
 
     def pass_time(self, time_ns: int) -> str | None:
-        """Record that a process recording is still running. Errors are handled as in `write`.
+        """Record that the capture is still running, which only pcapng can hold. Errors are handled as in `write`.
 
         An idle period never starts a new file, so a rotation retains the packets that preceded it.
         """
@@ -297,10 +301,10 @@ class CaptureWriter:
         )
 
 
-def _format(path: str, capture: Capturing) -> Format:
+def _format(path: str, capture: Capturing, ports: Collection[int] | None) -> Format:
     suffix = Path(path).suffix
     if suffix == _PCAPNG:
-        return Pcapng(capture)
+        return Pcapng(capture, ports)
     if suffix != _PCAP:
         raise CaptureError(path, f"its name must end in {_PCAPNG} or {_PCAP}, which selects the format")
     link_types = capture.link_types

@@ -39,6 +39,8 @@ from raft_dissect.capture.record_writing import (
 from raft_dissect.values import ProcessEvent, TimePassed
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from raft_dissect.capture.capturing import Capturing
     from raft_dissect.capture.interfaces.ring_scan import RingColumns
     from raft_dissect.values import CaptureProblem
@@ -111,8 +113,12 @@ class Pcap(Format):
 class Pcapng(Format):
     """The pcapng format, with interface names and statistics."""
 
-    def __init__(self, capture: Capturing) -> None:
+    def __init__(self, capture: Capturing, ports: Collection[int] | None) -> None:
+        """`ports` are the Raft ports to which the analysis is restricted, if any."""
         self._capture = capture
+        self._ports = ports
+        self._latest: tuple[int, int] | None = None
+        """The number and link type of the interface that was described last."""
         self._interfaces = self._processes = 0
         self._ids: dict[int, dict[int, tuple[int, bytes]]] = {}
         """Each interface's number in the file and packet options, keyed by link type and number in the capture."""
@@ -131,10 +137,10 @@ class Pcapng(Format):
         self._ids.clear()
         self._has_packets = False
         options = option(_OS, sys.platform.encode()) + option(_APPLICATION, b"raft_dissect")
-        section = section_block(options)
+        section = section_block(options, self._ports)
         link_type = self._capture.process_link_type
-        if link_type is None:
-            return section
+        if link_type is None:  # time markers need an interface, even if no packet follows
+            return section if self._latest is None else section + self._add_interface(*self._latest)
         self._interfaces = 1
         section += self._description(CapturedInterface(EVENTS_INTERFACE, 0), link_type)
         if self._inspected is not None:
@@ -142,7 +148,7 @@ class Pcapng(Format):
         return section
 
     def process_record(self, item: ProcessEvent | TimePassed) -> bytes:
-        if self._capture.process_link_type is None:
+        if self._capture.process_link_type is None and not (isinstance(item, TimePassed) and self._interfaces):
             return b""
         self._last_ns = item.time_ns
         if isinstance(item, ProcessEvent) and item.facts is not None:
@@ -157,17 +163,8 @@ class Pcapng(Format):
         """Encode Enhanced Packet Blocks, preceded by the interface's description on its first use."""
         columns = cast("RingColumns", block.columns)
         ids = self._ids.setdefault(block.link_type, {})
-        description = b""
         number = columns.interfaces[row]
-        if number not in ids:
-            interface = self._capture.names[number]
-            description = self._description(interface, block.link_type)
-            ids[number] = self._interfaces, b""
-            self._interfaces += 1
-            if interface.process:
-                description += _process(interface)
-                ids[number] = self._interfaces - 1, _process_options(interface.process, self._processes)
-                self._processes += 1
+        description = b"" if number in ids else self._add_interface(number, block.link_type)
         if not self._has_packets:
             self._has_packets = True
             description += b"".join(drop_block(drop) for drop in self._drops if interval(drop)[1] >= columns.times[row])
@@ -183,6 +180,19 @@ class Pcapng(Format):
             for counts in self._capture.interface_statistics()
             if counts.number in ids
         )
+
+    def _add_interface(self, number: int, link_type: int) -> bytes:
+        """Assign the file's next number to an interface of the capture, and return its description."""
+        interface, ids = self._capture.names[number], self._ids.setdefault(link_type, {})
+        description, options = self._description(interface, link_type), b""
+        if interface.process:
+            description += _process(interface)
+            options = _process_options(interface.process, self._processes)
+            self._processes += 1
+        ids[number] = self._interfaces, options
+        self._interfaces += 1
+        self._latest = number, link_type
+        return description
 
     def _description(self, interface: CapturedInterface, link_type: int) -> bytes:
         options = option(NAME, _text(interface.title)) + NANOSECONDS

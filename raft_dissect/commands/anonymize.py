@@ -58,7 +58,7 @@ def run(options: argparse.Namespace) -> int:
     rewritten = anonymizer.rewritten(_Source(options.files).items())
     link_type = min(source.link_types, default=_ETHERNET)
     if options.out.endswith(_PCAPNG):
-        parts = pcapng_file(map(source.marked, rewritten), link_type if source.has_process else None)
+        parts = pcapng_file(map(source.marked, rewritten), link_type if source.has_records else None, source.ports)
     elif len(source.link_types) > 1:
         usage(f"packets with different link types require a {_PCAPNG} file")
     else:
@@ -67,8 +67,8 @@ def run(options: argparse.Namespace) -> int:
     print(f"{options.out}: {counted(source.packets, 'packet')} anonymized")
     if others := {kind: number for kind, number in streams.items() if kind not in _READ}:
         print(f"other traffic keeps only its lengths{other_connections(others)}")
-    if source.has_process and options.out.endswith(_PCAP):
-        complain(f"process events were omitted, because they require {_PCAPNG}")
+    if source.has_records and options.out.endswith(_PCAP):
+        complain(f"process events and time markers were omitted, because they require {_PCAPNG}")
     for problem in source.problems:
         complain(
             f"{options.files[problem.file]}: after frame {problem.frame}, at byte {problem.offset}: {problem.detail}"
@@ -85,8 +85,8 @@ def anonymized_pcapng(files: Sequence[str]) -> Iterator[bytes]:
     for item in source.items():
         anonymizer.scan(item)
     anonymizer.finish()
-    link_type = min(source.link_types, default=_ETHERNET) if source.has_process else None
-    return pcapng_file(map(source.marked, anonymizer.rewritten(_Source(files).items())), link_type)
+    link_type = min(source.link_types, default=_ETHERNET) if source.has_records else None
+    return pcapng_file(map(source.marked, anonymizer.rewritten(_Source(files).items())), link_type, source.ports)
 
 
 def _check(options: argparse.Namespace) -> None:
@@ -115,7 +115,9 @@ class _Source:
         self._of_process = bytearray()  # one flag per packet
         self.link_types: set[int] = set()
         self.problems: list[CaptureProblem] = []
-        self.has_process = False
+        self.has_records = False
+        """Whether a process was traced, or there are time markers."""
+        self.ports: list[int] | None = None
 
     @property
     def packets(self) -> int:
@@ -127,13 +129,14 @@ class _Source:
         Packets are numbered from 1, and are decapsulated by tshark where necessary.
         """
         with open_capture(self._files) as capture:
+            self.ports = capture.ports
             for item in _unwrapped(capture.blocks()):
                 if isinstance(item, CaptureProblem) and item.kind == "dropped":
                     yield item
                 elif isinstance(item, CaptureProblem):
                     self.problems.append(item)
                 elif isinstance(item, (ProcessEvent, TimePassed)):
-                    self.has_process = True
+                    self.has_records = True
                     yield item
                 elif isinstance(item, PacketBlock):
                     yield from (self._numbered(packet, of_process=item.is_from_process) for packet in item)
@@ -148,7 +151,7 @@ class _Source:
 
     def _numbered(self, packet: Packet, *, of_process: bool) -> Packet:
         self._of_process.append(of_process)
-        self.has_process |= of_process
+        self.has_records |= of_process
         self.link_types.add(packet.link_type)
         return packet._replace(frame=self.packets, file=0)
 

@@ -277,7 +277,7 @@ def _recording(options: argparse.Namespace, capture: Capturing, stack: ExitStack
     from raft_dissect.capture.writer import CaptureWriter
     from raft_dissect.live.recording import Recording
 
-    writer = None if options.write is None else CaptureWriter(options.write, capture)
+    writer = None if options.write is None else CaptureWriter(options.write, capture, ports=options.port)
     return stack.enter_context(closing(Recording(capture, writer)))
 
 

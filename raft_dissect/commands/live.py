@@ -167,9 +167,8 @@ def _writer(options: argparse.Namespace, capture: Capturing) -> CaptureWriter | 
         return None
     from raft_dissect.capture.writer import CaptureWriter, Rotation
 
-    return CaptureWriter(
-        options.write, capture, Rotation(options.rotate_size, options.rotate_seconds, options.rotate_files)
-    )
+    rotation = Rotation(options.rotate_size, options.rotate_seconds, options.rotate_files)
+    return CaptureWriter(options.write, capture, rotation, options.port)
 
 
 def _watch(

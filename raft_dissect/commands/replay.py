@@ -40,6 +40,7 @@ def replay(options: argparse.Namespace) -> int:
     with open_capture(options.files) as capture:
         if lacking := what_is_missing():
             return complain(lacking, MISSING)
+        options.port = options.port or capture.ports
         source = Replay(capture, options.speed or 1.0)
         view = ScreenView(clock, several=len(options.files) > 1, given=names)
         dissection = Dissection(

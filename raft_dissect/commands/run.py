@@ -71,7 +71,7 @@ class Run:
         self._unreadable: list[CaptureError] = []
         self._period = period
         self.dissection = self._open(options, time, reading)
-        self._ports = options.port
+        self._ports = options.port = self.dissection.ports
         self._quiet = options.quiet
         self._follow = options.follow
         # Lines that scroll by on the terminal already show progress.

@@ -99,30 +99,32 @@ class Dissection:
         self._period = period
         self._is_before_period = period is not None and not period.has_begun
         self._samples = samples
-        self._engine = Engine(
-            ports,
-            layout=layout,
-            keep_payload=keep_payload,
-            largest_payload=largest_payload,
-            large_payloads=large_payloads,
-            hash_payload=hash_payload,
-            digest_data=digest_data,
-            samples=0 if self._is_before_period else samples,
-            clients=clients,
-        )
-        self._long_waits = LongWaits(ports) if waits else None
         self._items = open_source(source, follow)
+        self.ports = ports = self.capture.ports if ports is None and self.capture is not None else ports
+        """The TCP ports that carry Raft, as given or as a recording lists them; None if they are unknown."""
         self._plaintext = Plaintext(ports)
+        try:
+            self._engine = Engine(
+                ports,
+                layout=layout,
+                keep_payload=keep_payload,
+                largest_payload=largest_payload,
+                large_payloads=large_payloads,
+                hash_payload=hash_payload,
+                digest_data=digest_data,
+                samples=0 if self._is_before_period else samples,
+                clients=clients,
+            )
+            self._plaintext.start(via_tshark, tls_keys, keys_grow=follow or not isinstance(self._items, Capture))
+        except Exception:
+            self.close()
+            raise
+        self._long_waits = LongWaits(ports) if waits else None
         self.observations = self._engine.observations
         """The evidence about hosts and connections so far, for the analysis."""
         self.observations.supplied_members = members
         self.observations.records = [] if watch_sealed else None
         self._encrypted: EncryptedTraffic | None = None
-        try:
-            self._plaintext.start(via_tshark, tls_keys, keys_grow=follow or not isinstance(self._items, Capture))
-        except Exception:
-            self.close()
-            raise
         self._time = time
         self._time_ns = 0
         self._read_ahead_ns = NEVER_NS
@@ -391,7 +393,8 @@ def messages(
 
     - `source`: the path of a capture file, several paths to merge (parts of a rotation, or several capture points), or
       packets. `-` is standard input.
-    - `ports`: the TCP ports that carry Raft, at either end. By default Raft is recognised by its content on any port.
+    - `ports`: the TCP ports that carry Raft, at either end. By default, these are the ports that a recording lists;
+      in any other capture, Raft is recognised by its content on any port.
     - `layout`: the wire layout to assume when a message is ambiguous.
     - `keep_payload`, `hash_payload`: attach each message's payload (up to 64 MiB), or its SHA-256.
     - `follow`: tail a single uncompressed file until it is removed. Pipes and packets are not affected.

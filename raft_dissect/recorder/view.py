@@ -82,7 +82,7 @@ class Recorder(View):
         self.names = self._names = ServerNames(settings.names)
         self._clock_ns, self._log = running.clock_ns, log
         self._ring = Ring(directory, settings.keep_ns, budget.ring)
-        self.source = RingWriter(capture, self._ring, log, content=settings.content)
+        self.source = RingWriter(capture, self._ring, log, content=settings.content, ports=settings.ports)
         self._bundles = Bundles(directory, settings.max_incidents, budget.bundles)
         self._finisher = Finisher(self._bundles, budget.reports, settings.zone, log, self._published)
         self._hook = None if settings.on_incident is None else Hook(settings.on_incident, log)

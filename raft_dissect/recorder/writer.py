@@ -15,7 +15,7 @@ from raft_dissect.values import Place, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Collection, Iterator
 
     from raft_dissect.capture.capturing import Capturing, LiveItem
     from raft_dissect.capture.interfaces.ring_scan import RingColumns
@@ -37,11 +37,19 @@ class RingWriter:
     Reading it raises UnavailableError if recording has become impossible for another reason than a full disk.
     """
 
-    def __init__(self, capture: Capturing, ring: Ring, log: Callable[[str], object], *, content: bool) -> None:
+    def __init__(
+        self,
+        capture: Capturing,
+        ring: Ring,
+        log: Callable[[str], object],
+        *,
+        content: bool,
+        ports: Collection[int] | None = None,
+    ) -> None:
         self._capture = capture
         self._ring = ring
         self._log = log
-        self._format = Pcapng(capture)
+        self._format = Pcapng(capture, ports)
         self._redactor = None if content else Redactor()
         self._chunk: ChunkBuilder | None = None
         self._written_ns = self._packet_ns = 0

@@ -79,6 +79,7 @@ class ReportBuilder:
             tuple(dissection.tls_ports()),
             dissection.unread_beside_raft(),
             dissection.wrappers(),
+            tuple(dissection.ports or ()),
         )
         inspections = dissection.inspections.values()
         end_ns = now_ns or max([statistics.last_ns or 0, *(found.place.time_ns for found in inspections)])

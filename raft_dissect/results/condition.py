@@ -86,9 +86,10 @@ class Condition(NamedTuple):
 def conditions(report: Report, ports: Collection[int] = (), least: int = USUAL_VOTERS) -> tuple[Condition, ...]:
     """Return the condition of each cluster in a report, or a single `unknown` condition if there is no cluster.
 
-    `ports` lists the ports that are known to carry Raft. `least` is the minimum number of servers that must be visible
-    for the capture to count as showing the whole cluster.
+    `ports` lists the ports that are known to carry Raft (default: those of the capture). `least` is the minimum number
+    of servers that must be visible for the capture to count as showing the whole cluster.
     """
+    ports = ports or report.capture.ports
     found = [
         condition(facts, [finding for finding in report.root_causes if finding.cluster == number], ports, least)
         for number, facts in enumerate(report.all_clusters)

@@ -50,6 +50,8 @@ class CaptureFacts(NamedTuple):
     """Number of TLS connections that could not be decrypted, although other connections to the same ports were."""
     wrappers: tuple[str, ...] = ()
     """Encapsulations whose packets were skipped, and which `--via-tshark` may be able to unwrap."""
+    ports: tuple[int, ...] = ()
+    """The ports that are known to carry Raft, as given or as a recording lists them."""
 
 
 class Report(NamedTuple):

@@ -210,8 +210,8 @@ class Engine:
         return [*earlier, event]
 
     def recorded_until(self, time_ns: int) -> None:
-        """Extend a process trace to the given time, so that it covers the period in which the processes were idle."""
-        if self._has_process:
+        """Extend a recording to the given time, so that it covers the silence after its last packet or event."""
+        if self._has_process or self.statistics.packets:
             self._count_packets(0, 0, time_ns)
             self._fast.now = self.statistics.last_ns = max(self._fast.now, time_ns)
 

@@ -155,7 +155,7 @@ def test_process_recording_keeps_its_duration(tmp_path: Path) -> None:
 def test_pcap_output_warns_that_process_events_are_lost(tmp_path: Path) -> None:
     done = run("anonymize", str(process_file(tmp_path)), str(tmp_path / "out.pcap"))
     assert done.code == 0
-    assert "process events were omitted" in done.err
+    assert "process events and time markers were omitted" in done.err
 
 
 def test_inferred_events_of_a_first_release_file_are_kept(tmp_path: Path) -> None:

@@ -34,7 +34,7 @@ def statistics(data: bytes) -> dict[int, tuple[int, int]]:
     position = 0
     while position < len(data):
         kind, length = struct.unpack_from("<II", data, position)
-        if kind == 5 and not data.startswith(b"dropped", position + 24):
+        if kind == 5 and not data.startswith((b"dropped", b"recording"), position + 24):
             (interface,) = struct.unpack_from("<I", data, position + 8)
             codes = struct.unpack_from("<H10xH", data, position + 20)
             assert codes == (4, 7), "isb_ifrecv and isb_osdrop"
