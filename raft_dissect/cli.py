@@ -12,7 +12,7 @@ from io import TextIOWrapper
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from raft_dissect.commands.exits import usage
+from raft_dissect.commands.exits import USAGE, usage
 
 if TYPE_CHECKING:
     from argparse import ArgumentParser
@@ -104,6 +104,9 @@ def _dispatch(arguments: Sequence[str]) -> int:
     """Parse the arguments, run the command, and return its exit code."""
     argv = normalized_argv(arguments, (*_COMMANDS, "completion"))
     parser = _parser(*argv[:1])
+    if not argv:
+        parser.print_help(sys.stderr)
+        return USAGE
     try:
         options = parser.parse_args(argv)
     except SystemExit:

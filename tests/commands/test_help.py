@@ -26,10 +26,9 @@ def test_every_command_is_listed_once_under_a_task() -> None:
     assert "diagnose a cluster:\n  health " in text
 
 
-def test_a_missing_command_points_to_the_help() -> None:
+def test_without_arguments_the_help_is_printed_as_a_usage_error() -> None:
     done = run()
-    assert done.code == 2
-    assert "`raft-dissect --help`" in done.err
+    assert (done.code, done.out, done.err) == (2, "", run("--help").out)
 
 
 def test_an_unknown_command_lists_the_choices() -> None:
