@@ -6,6 +6,7 @@ caused the cost.
 
 from __future__ import annotations
 
+import re
 from itertools import accumulate
 from typing import TYPE_CHECKING
 
@@ -27,6 +28,7 @@ MAX_ERRORS = 5
 """Maximum distinct error messages counted per group."""
 _MAX_OPEN = 1000
 """Maximum open write transactions that are tracked. A transaction on a lost connection is never seen to end."""
+_CONTROL = re.compile(r"(?:BEGIN|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE)\b[^;]*;?", re.IGNORECASE)
 
 
 class Group:
@@ -66,6 +68,11 @@ class Group:
         """The request of the slowest statement."""
         self.is_overflow = False
         """Whether this is the overflow group, into which other groups are merged when there are too many."""
+
+    @property
+    def is_specific(self) -> bool:
+        """Whether the SQL is known, and does more than begin or end a transaction."""
+        return self.sql is not None and not _CONTROL.fullmatch(self.sql)
 
     def add(self, statement: Statement) -> None:
         self.count += 1

@@ -107,7 +107,26 @@ def test_statements_that_differ_in_their_values_are_one_group(tmp_path: Path) ->
     assert first == "6 statements, 6 ms in total"
     assert head.split() == ["count", "total", "slowest", "rows", "changed", "statement"]
     assert group.split(None, 7) == ["5", "5", "ms", "1", "ms", "0", "5", "INSERT INTO t VALUES (?, ...)"]
-    assert run("sql", "--top", "--limit", "1", path).lines[-1] == "  and 1 other; --limit 0 shows all"
+
+
+def test_transaction_control_and_unknown_statements_are_listed_after_the_queries() -> None:
+    lines = run("sql", "--top", "--limit", "3", LXD).lines
+    split = lines.index("Transaction control and unknown statements")
+    by_time = [group["statement"] for group in json.loads(run("sql", "--top", "--limit", "0", "--json", LXD).out)]
+    assert by_time[0] == "BEGIN"
+    queries = [sql for sql in by_time if sql not in ("BEGIN", "COMMIT", "ROLLBACK", None)]
+    assert all(map(str.endswith, lines[2:5], queries))
+    assert lines[5:split] == [f"  and {len(queries) - 3} others; --limit 0 shows all"]
+    assert all(map(str.endswith, lines[split + 2 : split + 5], ("BEGIN", "COMMIT", "(prepared before the capture)")))
+
+
+@pytest.mark.parametrize(
+    ("sql", "is_query"),
+    [("begin immediate;", False), ("ROLLBACK TO a", False), ("BEGIN; DELETE FROM t; COMMIT", True)],
+)
+def test_only_pure_transaction_control_is_listed_apart(sql: str, is_query: bool, tmp_path: Path) -> None:
+    lines = run("sql", "--top", _capture(tmp_path, Dialogue().execute(sql))).lines
+    assert lines[1].startswith("Transaction control") != is_query
 
 
 def test_a_long_statement_with_a_comparison_is_truncated_at_its_end(tmp_path: Path) -> None:

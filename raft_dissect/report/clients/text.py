@@ -272,15 +272,25 @@ def time_breakdown(changes: int, waits: Waits, lock_wait_seconds: float) -> Iter
 
 
 def top_lines(groups: Sequence[Group], limit: int, style: Style, width: int | None) -> list[str]:
-    """Return a table of the statement groups with the highest total time, and their errors. Limit 0 shows all."""
+    """Return tables of the statement groups with the highest total time, and their errors. Limit 0 shows all.
+
+    Transaction control and unknown statements come second: their totals sum up many different queries.
+    """
     total, failures = sum(group.count for group in groups), sum(group.failures for group in groups)
     lines = [in_all(total, sum(group.seconds for group in groups), failures)]
-    lines += group_table(groups, limit or None, style, width)
+    lines += _first_groups([group for group in groups if group.is_specific], limit, style, width)
+    if others := [group for group in groups if not group.is_specific]:
+        lines += ["Transaction control and unknown statements", *_first_groups(others, limit, style, width)]
     if any(group.slowest_seconds > group.seconds for group in groups):
         lines.append("  total: includes each write's share of its COMMIT; slowest: the statement alone")
+    return lines + _error_table(groups, limit or None, style, width)
+
+
+def _first_groups(groups: Sequence[Group], limit: int, style: Style, width: int | None) -> list[str]:
+    lines = group_table(groups, limit or None, style, width) if groups else []
     if 0 < limit < len(groups):
         lines.append(f"  and {counted(len(groups) - limit, 'other')}; --limit 0 shows all")
-    return lines + _error_table(groups, limit or None, style, width)
+    return lines
 
 
 def _error_table(groups: Sequence[Group], limit: int | None, style: Style, width: int | None) -> list[str]:
