@@ -38,9 +38,11 @@ def add(commands: Commands) -> None:
     filters = command.add_argument_group("filters")
     add_period(filters)
     add_server(filters, "only findings and rows about this server")
-    command.add_argument(
-        "--full", action="store_true", help="print all tables (default: only if the output is not a terminal)"
+    length = command.add_mutually_exclusive_group()
+    length.add_argument(
+        "--short", action="store_true", help="print only the status and the findings (default on a terminal)"
     )
+    length.add_argument("--full", action="store_true", help="also print all tables (default in a pipe or file)")
     command.add_argument(
         "--values", action="store_true", help="show database content: the most frequently written row of each table"
     )
@@ -131,7 +133,7 @@ def _print_report(report: Report, whole: Report, options: argparse.Namespace, ru
         return
     from raft_dissect.report.text.as_text import report_text
 
-    full = options.full or run.width is None  # only a terminal has a width
+    full = options.full or (run.width is None and not options.short)  # only a terminal has a width
     ports = options.port or ()
     for line in report_text(report, run.clock, run.style, run.width, run.given, full=full, whole=whole, ports=ports):
         print(line)

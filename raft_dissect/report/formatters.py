@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.cluster.facts import (
+        Absence,
         ConfigurationFact,
         Election,
         LinkFault,
@@ -53,6 +54,10 @@ def latest_role(fact: ServerFact, writer: Writer, facts: ClusterFacts) -> str:
 
 def seen_period(fact: ServerFact, page: Page, _: object) -> str:
     return f"{page.time(fact.first_seen)} - {page.time(fact.last_seen)}" if fact.first_seen else "never"
+
+
+def absence_end(fact: Absence, writer: Writer, _: object) -> str:
+    return writer.time(fact.ended) if fact.ended else "end not seen" if fact.unwatched else "ongoing"
 
 
 def granted_count(fact: Election, *_: object) -> str:
@@ -113,10 +118,10 @@ def target_address(fact: Unreached, page: Page, _: object) -> str:
     return f":{port}" if host == page.server(fact.receiver) != fact.address else fact.address
 
 
-def retransmissions(fact: PathFact, page: Page, _: object) -> str:
+def retransmissions(fact: PathFact, writer: Writer, _: object) -> str:
     if not fact.retransmissions:
-        return page.nothing
-    share = f" {100 * fact.retransmissions / fact.segments:.2g}%" if fact.segments else ""
+        return writer.nothing
+    share = f" ({100 * fact.retransmissions / fact.segments:.2g}%)" if fact.segments else ""
     return f"{fact.retransmissions:,}{share}"
 
 

@@ -38,22 +38,51 @@ from raft_dissect.report.words import (
 from raft_dissect.util import units
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.report.cells import Cell, Column
+    from raft_dissect.report.writer import Writer
+
+
+class Table(NamedTuple):
+    """The formatted content of a section."""
+
+    titles: list[str]
+    """With the prefixes that `Column` describes."""
+    rows: list[tuple[Any, ...]]
+    legend: list[str]
 
 
 class Section(NamedTuple):
     title: str
-    rows: Callable[[ClusterFacts], Sequence[Any]]
+    source: Callable[[ClusterFacts], Sequence[Any]]
     columns: Sequence[Column]
     topic: str = "log"
     """The HTML page orders its sections by `TOPICS`."""
-    note: str = ""
-    """Legend of the text table."""
-    html_note: str = ""
-    """Legend of the HTML table."""
+    order: str | None = "place"
+    """The attribute that holds a fact's first packet, by which rows are sorted; None if the rows are not events."""
+    legend: Mapping[str, str] = {}
+    """The parts of the text table's legend, by the title of the column that needs them."""
+    html_legend: Mapping[str, str] = {}
+
+    def rows(self, facts: ClusterFacts) -> Sequence[Any]:
+        """Return the fact of each row."""
+        found = self.source(facts)
+        return found if self.order is None else sorted(found, key=attrgetter(self.order))
+
+    def table(self, shown: Sequence[Any], writer: Writer, facts: ClusterFacts, *, is_html: bool = False) -> Table:
+        """Format the facts `shown`, and leave out the columns that have no value in any row."""
+        columns = []
+        for text_title, html_title, cell in self.columns:
+            title = html_title if is_html else text_title
+            cells = [cell(fact, writer, facts) for fact in shown] if title else []
+            if any(content not in ("", writer.nothing, writer.unknown) for content in cells):
+                columns.append((title, cells))
+        titles = [title for title, _ in columns]
+        bare = {title.lstrip("#~") for title in titles}
+        legend = [part for title, part in (self.html_legend if is_html else self.legend).items() if title in bare]
+        return Table(titles, list(zip(*(cells for _, cells in columns), strict=True)), legend)
 
 
 def _columns(kind: Callable[[str], Cell], /, **titles: str) -> list[Column]:
@@ -61,7 +90,7 @@ def _columns(kind: Callable[[str], Cell], /, **titles: str) -> list[Column]:
     return [column(title, kind(name)) for name, title in titles.items()]
 
 
-def _section(title: str, rows: str | Callable[[ClusterFacts], Sequence[Any]], *columns: Column, **more: str) -> Section:
+def _section(title: str, rows: str | Callable[[ClusterFacts], Sequence[Any]], *columns: Column, **more: Any) -> Section:
     """Define a section.
 
     `rows` is either a function that returns the section's facts, or the name of a list in `FACTS`. In the second case,
@@ -90,7 +119,7 @@ SECTIONS: dict[str, Section] = {
         column("|server", lambda fact, context, _: context.titled_server(fact.name)),
         column("|addresses", lambda fact, context, _: " ".join(addresses_of(fact)) or context.nothing),
         column("role", formatters.latest_role),
-        *_columns(text, family="family"),
+        column("family", lambda fact, writer, _: writer.unknown if fact.family == "unknown" else fact.family),
         column("active|", formatters.seen_period),
         column("|first seen", lambda fact, page, _: page.time(fact.first_seen) if fact.first_seen else "never"),
         *_columns(time, last_seen="|last seen"),
@@ -98,6 +127,7 @@ SECTIONS: dict[str, Section] = {
         *_columns(text, known_by="|id from"),
         *_columns(frame, first_seen="|#frame"),
         topic="leadership",
+        order=None,
     ),
     "leaders": _section(
         "Leaders",
@@ -108,6 +138,7 @@ SECTIONS: dict[str, Section] = {
         *_columns(duration, seconds="#duration"),
         *_columns(frame, first="#frame"),
         topic="leadership",
+        order="first",
     ),
     "leaderless": _section(
         "Leaderless periods",
@@ -116,27 +147,30 @@ SECTIONS: dict[str, Section] = {
         *_columns(time, last="|to"),
         *_columns(duration, seconds="#duration"),
         *_columns(display_word(LEADERLESS_CAUSES), cause="~cause"),
-        *_columns(text, elections="#rounds|"),
+        *_columns(text, elections="#elections"),
         *_columns(display_word(LEADERLESS_ENDS), ended_by="ended by"),
-        *_columns(text, elections="|#elections"),
         *_columns(frame, first="#frame"),
         topic="leadership",
+        order="first",
     ),
     "absences": _section(
         "Missing servers",
         "absences",
         *_columns(server, server="server"),
         *_columns(display_word(ABSENCES), kind="~state"),
-        *_columns(time, begun="from", ended="to"),
+        *_columns(time, begun="from"),
+        column("to", formatters.absence_end),
         *_columns(frame, place="#frame"),
         topic="leadership",
+        order="begun",
     ),
     "link_faults": _section(
         "Link faults",
         "link_faults",
         column("link", pair("sender", "receiver")),
         column("~fault", formatters.link_fault),
-        *_columns(time, place="from", ended="to"),
+        *_columns(time, place="from"),
+        column("to", lambda fact, writer, _: writer.time(fact.ended) if fact.ended else "end not seen"),
         *_columns(count, times="|#lost packets"),
         _FRAME,
         topic="network",
@@ -170,9 +204,16 @@ SECTIONS: dict[str, Section] = {
         *_columns(count, again="#resent"),
         column("#lag|#max lag", formatters.peak_lag),
         _FRAME,
-        note="per s: rate while leader; resent: entries sent more than once; lag: maximum, in entries",
-        html_note="Rates cover the time as leader between the first and the last request to the follower. Resent and "
-        "max lag count entries.",
+        legend={
+            "per s": "per s: rate while leader",
+            "resent": "resent: entries sent more than once",
+            "lag": "lag: maximum, in entries",
+        },
+        html_legend={
+            "per second": "Rates cover the time as leader between the first and the last request to the follower.",
+            "resent": "Resent counts entries.",
+            "max lag": "Lag is in entries.",
+        },
     ),
     "heartbeats": _section(
         "Heartbeats",
@@ -181,9 +222,14 @@ SECTIONS: dict[str, Section] = {
         *_columns(count, requests="#sent|#requests", heartbeats="#empty|#without entries"),
         *_columns(part_of("heartbeat_seconds"), p50="#p50", p95="#p95", p99="#p99", max="#max"),
         _FRAME,
-        note="sent: AppendEntries; empty: those without entries; p50 to max: interval between them within a term",
-        html_note="Requests are AppendEntries messages. The times are the intervals between them within a term; a p99 "
-        "far above p50 indicates jitter.",
+        legend={
+            "sent": "sent: AppendEntries; empty: those without entries",
+            "p50": "p50 to max: interval between them within a term",
+        },
+        html_legend={
+            "requests": "Requests are AppendEntries messages.",
+            "p50": "The times are the intervals between them within a term; a p99 far above p50 indicates jitter.",
+        },
     ),
     "answers": _section(
         "Latency",
@@ -195,12 +241,20 @@ SECTIONS: dict[str, Section] = {
         *_columns(part_of("store_seconds"), p50="#disk p50", p99="#disk p99"),
         *_columns(formatters.commit_latency, p50="#commit|#commit p50", p99="|#commit p99"),
         *_columns(frame, place="|#frame"),
-        note="acked, none: requests with and without a response; p50, p99: response time; network: minimum TCP "
-        "round-trip time; disk: response time for new entries, including the follower's disk write; commit: median "
-        "commit latency (<: upper bound)",
-        html_note="p50 and p99 are response times of AppendEntries. Network is the minimum TCP round-trip time. Disk "
-        "is the response time for new entries, which includes the follower's disk write. Commit latency runs from "
-        "when an entry is first sent until it is committed; < marks an upper bound.",
+        legend={
+            "acked": "acked, none: requests with and without a response",
+            "p50": "p50, p99: response time",
+            "network": "network: minimum TCP round-trip time",
+            "disk p50": "disk: response time for new entries, including the follower's disk write",
+            "commit": "commit: median commit latency (<: upper bound)",
+        },
+        html_legend={
+            "p50": "p50 and p99 are response times of AppendEntries.",
+            "network": "Network is the minimum TCP round-trip time.",
+            "disk p50": "Disk is the response time for new entries, which includes the follower's disk write.",
+            "commit p50": "Commit latency runs from when an entry is first sent until it is committed; < marks an "
+            "upper bound.",
+        },
     ),
     "catchups": _section(
         "Catch-ups",
@@ -217,8 +271,12 @@ SECTIONS: dict[str, Section] = {
         column("|snapshot", lambda fact, *_: "yes" if fact.snapshot else "no"),
         *_columns(duration, seconds="|#took"),
         _FRAME,
-        note="probes: rejected requests; matched: last index that both logs shared; behind: entries after that index; "
-        "by: how they were sent",
+        legend={
+            "probes": "probes: rejected requests",
+            "matched": "matched: last index that both logs shared",
+            "behind": "behind: entries after that index",
+            "by": "by: how they were sent",
+        },
     ),
     "truncations": _section(
         "Log truncations",
@@ -246,6 +304,7 @@ SECTIONS: dict[str, Section] = {
         column("#response|#response after", lambda fact, writer, _: writer.between(fact.started, fact.answered)),
         *_columns(display_word(SNAPSHOT_OUTCOMES), outcome="~outcome"),
         *_columns(frame, started="#frame"),
+        order="started",
     ),
     "writes": _section(
         "Writes",
@@ -258,26 +317,35 @@ SECTIONS: dict[str, Section] = {
         *_columns(lambda name: text(name, lambda value: f"~{units.size(value)}"), changed_bytes="#changed"),
         column("|most written row", formatters.top_row),
         _FRAME,
-        note="entries: log entries that modified the table or index; data: replicated pages; changed: bytes that "
-        "differ from the previous version of these pages",
-        html_note="Entries are the log entries that modified the table or index. Data is the size of the replicated "
-        "pages, and changed counts the bytes that differ from their previous version.",
+        order=None,
+        legend={
+            "entries": "entries: log entries that modified the table or index",
+            "data": "data: replicated pages",
+            "changed": "changed: bytes that differ from the previous version of these pages",
+        },
+        html_legend={
+            "entries": "Entries are the log entries that modified the table or index.",
+            "data": "Data is the size of the replicated pages.",
+            "changed": "Changed counts the bytes that differ from the previous version of these pages.",
+        },
     ),
     "paths": _section(
         "TCP connections",
         "paths",
         column("~link|", pair("sender", "receiver")),
-        *_columns(some, opened="#open|", refused="#refused|", unanswered="#silent|", resets="#reset|", closed="#fin|"),
-        column("#retrans|", formatters.retransmissions),
-        *_columns(some, zero_windows="#win0|"),
         *_columns(server, sender="|from", receiver="|to"),
-        *_columns(count, opened="|#opened", refused="|#refused", unanswered="|#unanswered", resets="|#reset"),
-        *_columns(count, closed="|#closed", segments="|#segments", retransmissions="|#retransmitted"),
-        *_columns(count, zero_windows="|#zero windows"),
+        *_columns(some, opened="#open|#opened", refused="#refused", unanswered="#silent|#unanswered"),
+        *_columns(some, resets="#reset", closed="#fin|#closed", segments="|#segments"),
+        column("#retrans|#retransmitted", formatters.retransmissions),
+        *_columns(some, zero_windows="#win0|#zero windows"),
         *_columns(part_of("round_trip_seconds"), p50="#rtt p50|#RTT p50", p99="#p99|#RTT p99"),
         _FRAME,
         topic="network",
-        note="silent: connection attempts without a response; retrans: retransmitted segments; win0: zero windows",
+        legend={
+            "silent": "silent: connection attempts without a response",
+            "retrans": "retrans: retransmitted segments",
+            "win0": "win0: zero windows",
+        },
     ),
     "unreached": _section(
         "Delivery failures",
@@ -319,6 +387,10 @@ SECTIONS: dict[str, Section] = {
         column("committed", lambda fact, *_: COMMITTED[fact.committed]),
         column("|#decided in", lambda fact, context, _: context.frame(fact.decided_at, row=False)),
         _FRAME,
+        legend={"change": "time: first seen in the capture; change: from the previous index"},
+        html_legend={
+            "change": "The time is when the capture first shows an entry. A change is from the previous index."
+        },
     ),
     "addresses": _section(
         "Address changes",
@@ -362,6 +434,7 @@ SECTIONS: dict[str, Section] = {
         *_columns(size, bytes="|#bytes"),
         *_columns(frame, first="|#frame"),
         topic="network",
+        order="first",
     ),
 }
 """The sections by HTML anchor, in the order of the text report."""
@@ -374,6 +447,7 @@ ESTIMATED: dict[str, Section] = {
         *_columns(time, first_seen="|first seen"),
         *_columns(frame, first_seen="|#frame"),
         topic="leadership",
+        order=None,
     ),
     "estimated_leaders": _section(
         "Leaders (estimated)",
@@ -383,6 +457,7 @@ ESTIMATED: dict[str, Section] = {
         *_columns(duration, seconds="|#duration"),
         *_columns(frame, first="|#frame"),
         topic="leadership",
+        order="first",
     ),
     "leaderless": _section(
         "Leaderless periods (estimated)",
@@ -392,6 +467,7 @@ ESTIMATED: dict[str, Section] = {
         *_columns(display_word(LEADERLESS_ENDS), ended_by="~ended by"),
         *_columns(frame, first="#frame"),
         topic="leadership",
+        order="first",
     ),
     **{key: SECTIONS[key] for key in ("absences", "link_faults", "unreached")},
 }
@@ -405,7 +481,8 @@ ENCRYPTED: dict[str, Section] = {
         *_columns(estimated(size), sent_bytes="#bytes"),
         *_columns(estimated(count), connections="#opened", short_connections="#short-lived"),
         column("~active", lambda fact, page, _: f"{page.time(fact.first)} - {page.time(fact.last)}"),
-        note="opened: connections to other servers; short-lived: those that ended after a few records",
+        order=None,
+        legend={"opened": "opened: connections to other servers; short-lived: those that ended after a few records"},
     ),
     "encrypted_leaders": _section(
         "Encrypted traffic: leaders (estimated)",
@@ -415,6 +492,7 @@ ENCRYPTED: dict[str, Section] = {
         column("#duration", formatters.estimated_duration),
         *_columns(estimated(count), rounds="#responses"),
         *_columns(frame, first="#frame"),
+        order="first",
     ),
     "encrypted_bursts": _section(
         "Encrypted traffic: bursts (estimated)",
@@ -427,6 +505,7 @@ ENCRYPTED: dict[str, Section] = {
         *_columns(estimated(size), bytes="#bytes"),
         *_columns(display_word(BURSTS), looks_like="~looks like"),
         *_columns(frame, first="#frame"),
+        order="first",
     ),
     "encrypted_silences": _section(
         "Encrypted traffic: silent periods (estimated)",
@@ -435,6 +514,7 @@ ENCRYPTED: dict[str, Section] = {
         *_columns(time, first="from", last="to"),
         column("#duration", formatters.estimated_duration),
         *_columns(frame, first="#frame"),
+        order="first",
     ),
 }
 """The text-only sections about encrypted traffic, whose facts are `SealedFacts`."""

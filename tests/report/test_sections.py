@@ -42,8 +42,15 @@ def test_catch_ups_and_truncations_are_on_the_page() -> None:
 
 
 def test_an_unknown_lag_is_not_shown_as_0() -> None:
-    assert text("Replication")[-2] == "-"
-    assert page()["replication"][1][-2] == NOTHING
+    facts = FACTS._replace(replication=(*FACTS.replication, made.REPLICATION._replace(follower=3)))
+    assert text("Replication", facts)[-2] == "-"
+    assert page(facts)["replication"][1][-2] == NOTHING
+
+
+def test_an_empty_column_is_left_out_with_its_legend() -> None:
+    lines = report_text(Report(made.CAPTURE, (FACTS,)), Clock(), Style(), 100)
+    assert not [line for line in lines if "lag" in line]
+    assert "max lag" not in page()["replication"][0]
 
 
 def test_a_server_that_moved_is_shown_with_both_addresses() -> None:

@@ -117,6 +117,14 @@ def test_a_terminal_gets_one_screen_and_a_hint_to_full() -> None:
     assert lines[-1].startswith("--full shows")
 
 
+def test_short_prints_the_report_of_a_terminal_into_a_pipe() -> None:
+    capture = str(SITUATIONS / "two-voters.pcap")
+    short, default = run("report", "--short", capture), run("report", capture)
+    assert short.lines == run_on_terminal("report", capture, env={"NO_COLOR": "1"}).lines
+    assert "Servers" in set(default.lines) - set(short.lines)
+    assert run("report", "--short", "--full", capture).code == 2
+
+
 def test_a_finding_that_does_not_fit_on_the_terminal_gets_one_line() -> None:
     """Leader 10.77.0.2 was suspended, and then its successor."""
     lines = run_on_terminal("report", str(SITUATIONS / "tls-leader-stalls.pcap")).out.splitlines()
@@ -275,14 +283,16 @@ def test_a_single_burst_has_no_rate(nanoseconds: int) -> None:
     """1,200 entries in 275 us would give a meaningless 4,363,636 per second."""
     place = REPLICATION.place
     once = REPLICATION._replace(last=place._replace(time_ns=place.time_ns + nanoseconds))
-    row = section(text(NOTHING._replace(replication=(once,))), "Replication")[1]
+    row = section(text(NOTHING._replace(replication=(once, REPLICATION))), "Replication")[1]
     assert words(row)[3:8] == ["1,200", "-", "2", "KiB", "-"]
 
 
 def test_uncaptured_data_is_not_shown_as_zero() -> None:
     """With a snaplen of 96 bytes, the headers count the entries, but their data is cut off."""
     lines = run("report", "s1-snaplen96-canon-0.18.1.pcap").lines
-    assert [words(row)[5:7] for row in section(lines, "Replication")[1:4]] == [["-", "-"]] * 3
+    head = words(section(lines, "Replication")[0])
+    assert "entries" in head
+    assert "data" not in head
 
 
 def test_heartbeats_show_how_regular_they_are() -> None:
@@ -406,7 +416,7 @@ def test_of_many_paths_only_those_with_errors_are_shown() -> None:
     calm = PATH._replace(refused=0, resets=0, retransmissions=0)
     few = section(text(NOTHING._replace(paths=(PATH, calm))), "TCP connections")
     assert sum(" > " in line for line in few) == 2
-    assert words(few[1])[3:] == ["3", "1", "-", "2", "-", "10", "5%", "-", "400", "us", "9", "ms", "7"]
+    assert words(few[1])[3:] == ["3", "1", "2", "10", "(5%)", "400", "us", "9", "ms", "7"]
     many = section(text(NOTHING._replace(paths=(PATH, *[calm] * 9))), "TCP connections")
     assert sum(" > " in line for line in many) == 1
     assert "  and 9 without errors" in many

@@ -17,7 +17,6 @@ if TYPE_CHECKING:
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.report.html.context import Context
     from raft_dissect.report.html.markup import Child
-    from raft_dissect.report.sections import Section
     from raft_dissect.results.model import CaptureFacts
 
 _MAX_ROWS = 300
@@ -74,27 +73,19 @@ class Tables:
         """Yield the non-empty tables, ordered by topic."""
         shown = ESTIMATED if self._facts.estimated else SECTIONS
         sections = sorted(shown.items(), key=lambda item: TOPICS.index(item[1].topic))
-        # This also assigns the rows' anchors.
-        filled = [(key, section, *self._rows(section)) for key, section in sections]
-        for key, section, rows, more in filled:
-            title = section.title
-            content = [table([head for _, head, _ in section.columns if head], rows, title)] if rows else []
-            if more:
-                note = f"and {more:,} more; report --json lists all"
+        for key, section in sections:
+            every = section.rows(self._facts)
+            # This also assigns the rows' anchors.
+            titles, rows, legend = section.table(every[:_MAX_ROWS], self._context, self._facts, is_html=True)
+            content = [table(titles, rows, section.title)] if rows else []
+            if len(every) > _MAX_ROWS:
+                note = f"and {len(every) - _MAX_ROWS:,} more; report --json lists all"
                 content.append(element("p", note, class_="note"))
-            if rows and section.html_note:
-                content.append(element("p", section.html_note, class_="note"))
+            if legend:
+                content.append(element("p", " ".join(legend), class_="note"))
             content += (element("p", *parts, class_="note") for parts in self._notes(key))
             if content:
-                yield TablePart(key, title, content)
-
-    def _rows(self, section: Section) -> tuple[list[_Row], int]:
-        """Return the rows to show, and the number of omitted rows."""
-        cells = [cell for _, title, cell in section.columns if title]
-        facts = section.rows(self._facts)
-        shown = facts[:_MAX_ROWS]
-        rows = [tuple(cell(fact, self._context, self._facts) for cell in cells) for fact in shown]
-        return rows, len(facts) - len(rows)
+                yield TablePart(key, section.title, content)
 
     def _notes(self, key: str) -> Iterator[list[Child]]:
         """Return the notes below a table. They are shown even if the table has no rows."""

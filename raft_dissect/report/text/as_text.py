@@ -104,7 +104,7 @@ def _tables(report: Report, page: Page) -> Iterator[str]:
 
 
 def _section(title: str, lines: Sequence[str], page: Page) -> Iterator[str]:
-    if len(lines) < 2:  # only the table's header
+    if not lines:
         return
     yield ""
     yield page.style.paint(title, "bold")

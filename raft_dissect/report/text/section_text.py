@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from raft_dissect.cluster import ClusterFacts
-    from raft_dissect.cluster.facts import Election, Lag, PathFact
+    from raft_dissect.cluster.facts import Election, Lag, PathFact, ReplicationFact
     from raft_dissect.report.sections import Section
     from raft_dissect.report.text.page import Page
     from raft_dissect.tls.estimates import SealedFacts
@@ -30,34 +30,30 @@ _MAX_ROWS = 3
 """Maximum number of database tables for which the most frequently written row is shown."""
 _MAX_LINES = 40
 """Maximum lines per table, and per list of notes. The JSON report has all rows."""
+_MIN_COLUMNS = 3
+"""A table with fewer columns has only names and frames, and is left out."""
 _FEW_PATHS = 6
 """If there are more network paths than this, only those with errors are listed."""
 
 
 def section_lines(key: str, section: Section, facts: Any, page: Page) -> list[str]:
-    """Return a section's lines, starting with the table header; empty if the section is HTML-only.
+    """Return a section's table and notes; empty if there is nothing to show, or the section is HTML-only.
 
     `facts` is a `ClusterFacts`, or a `SealedFacts` for the sections about encrypted traffic.
     """
-    titles = [title for title, _, _ in section.columns if title]
-    cells = [cell for title, _, cell in section.columns if title]
-    if not titles:
-        return []
-    shown = _NOTABLE_FACTS[key](facts) if key in _NOTABLE_FACTS else facts
-    every = section.rows(shown)
-    rows = [tuple(cell(fact, page, facts) for cell in cells) for fact in every[:_MAX_LINES]]
-    note = section.note
-    if key == "replication" and _add_sparklines(titles, rows, facts, page):
-        note += "; each sparkline has its own scale"
-    right = [number for number, title in enumerate(titles) if title.startswith("#")]
-    flexible = next((number for number, title in enumerate(titles) if title.startswith("~")), 0)
-    lines = page.table([title.lstrip("#~") for title in titles], rows, right, flexible)
-    printed = len(rows)
-    if key == "elections":
-        lines, printed = _with_votes(lines, every, page)
-    lines += _more(len(every) - printed)
-    if rows and note:
-        lines += page.note(note, "  ")
+    every = section.rows(_NOTABLE_FACTS[key](facts) if key in _NOTABLE_FACTS else facts)
+    titles, rows, legend = section.table(every[:_MAX_LINES], page, facts)
+    lines = []
+    if len(titles) >= _MIN_COLUMNS:
+        if key == "replication" and _add_sparklines(titles, rows, every, page):
+            legend.append("each sparkline has its own scale")
+        right = [number for number, title in enumerate(titles) if title.startswith("#")]
+        flexible = next((number for number, title in enumerate(titles) if title.startswith("~")), 0)
+        lines = page.table([title.lstrip("#~") for title in titles], rows, right, flexible)
+        lines, printed = _with_votes(lines, every, page) if key == "elections" else (lines, len(rows))
+        lines += _more(len(every) - printed)
+        if legend:
+            lines += page.note("; ".join(legend), "  ")
     return _ADDITIONS[key](lines, facts, page) if key in _ADDITIONS else lines
 
 
@@ -106,15 +102,15 @@ _NOTABLE_FACTS: dict[str, Callable[[ClusterFacts], ClusterFacts]] = {
 # Sparklines
 
 
-def _add_sparklines(titles: list[str], rows: Rows, facts: ClusterFacts, page: Page) -> bool:
+def _add_sparklines(titles: list[str], rows: Rows, links: Sequence[ReplicationFact], page: Page) -> bool:
     """Insert a sparkline of the lag before the last column if there is room. Return whether it was inserted."""
     characters, title = _room(titles, rows, page)
-    if not characters:
+    if not characters or not any(fact.lag for fact in links[: len(rows)]):
         return False
-    begin = min((fact.place.time_ns for fact in facts.replication), default=0)
-    end = max((fact.last.time_ns for fact in facts.replication), default=0)
+    begin = min(fact.place.time_ns for fact in links)
+    end = max(fact.last.time_ns for fact in links)
     titles.insert(-1, title)
-    for number, fact in enumerate(facts.replication[: len(rows)]):
+    for number, fact in enumerate(links[: len(rows)]):
         sparkline = page.style.sparkline(_over_time(fact.lag, begin, end, characters))
         rows[number] = (*rows[number][:-1], sparkline, rows[number][-1])
     return True
@@ -179,11 +175,11 @@ def _unknown_leaders(lines: list[str], facts: ClusterFacts, page: Page) -> list[
 
 
 def _with_notes(lines: list[str], head: str, notes: Sequence[str], page: Page) -> list[str]:
-    """Append notes under `head` to a table, dropping the table if it has no rows."""
+    """Append notes under `head` to a table."""
     if not notes:
         return lines
     added = [line for note in notes for line in page.note(note)]
-    return [*(lines if len(lines) > 1 else ()), *page.note(head, "  "), *added]
+    return [*lines, *page.note(head, "  "), *added]
 
 
 def _with_votes(lines: list[str], elections: Sequence[Election], page: Page) -> tuple[list[str], int]:
@@ -228,9 +224,9 @@ def _hidden_paths(lines: list[str], facts: ClusterFacts, _: Page) -> list[str]:
 
 def _heartbeats(lines: list[str], facts: SealedFacts, page: Page) -> list[str]:
     if facts.heartbeat_seconds is None:
-        if len(lines) > 1:
+        if lines:
             return [*lines, *page.note("heartbeat interval: unknown (too little idle traffic)", "  ")]
-        return ["", *page.note("too little periodic traffic to identify the heartbeats or the leader", "  ")]
+        return page.note("too little periodic traffic to identify the heartbeats or the leader", "  ")
     interval = f"heartbeat interval: ~{duration(facts.heartbeat_seconds)} (~{counted(facts.heartbeats, 'sample')})"
     return [*lines, *page.note(interval, "  ")]
 
