@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from raft_dissect.results.condition import Condition
     from raft_dissect.results.members import MemberState
 
-_COLUMNS = ("member", "address", "id", "role", "state", "source")
+MEMBER_COLUMNS = ("member", "address", "id", "role", "state", "source")
 _WORST_FIRST: tuple[HealthState, ...] = ("no_leader", "unknown", "degraded", "healthy")
 
 
@@ -50,17 +50,22 @@ def _servers(condition: Condition) -> tuple[ServerName, ...]:
     return tuple(row.server for row in condition.table)
 
 
+def member_rows(condition: Condition, names: ServerNames) -> list[list[str | None]]:
+    """Return the cells of each member, in the order of `MEMBER_COLUMNS`. None means unknown."""
+    rows = (
+        (names.short(row.server), row.address, row.id, row.role, row.state.replace("_", " "), row.source)
+        for row in condition.table
+    )
+    return [[None if cell is None else str(cell) for cell in row] for row in rows]
+
+
 def member_table(condition: Condition, names: ServerNames, style: Style, width: int | None) -> list[str]:
     """Return the lines of the table of members. The ids are left out if they do not fit."""
-    rows = [
-        [names.short(row.server), row.address, row.id, row.role, row.state.replace("_", " "), row.source]
-        for row in condition.table
-    ]
-    head, cells = list(_COLUMNS), [["-" if cell is None else str(cell) for cell in row] for row in rows]
+    head, cells = list(MEMBER_COLUMNS), [[cell or "-" for cell in row] for row in member_rows(condition, names)]
     if width is not None and any(len(line) > width for line in table(head, cells, Style())):
         for row in (head, *cells):
-            del row[_COLUMNS.index("id")]
-    return table(head, cells, style, width=width, has_pairs=False) if rows else []
+            del row[MEMBER_COLUMNS.index("id")]
+    return table(head, cells, style, width=width, has_pairs=False) if cells else []
 
 
 def _line(condition: Condition, clock: Clock) -> str:

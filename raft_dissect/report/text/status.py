@@ -22,6 +22,11 @@ ESTIMATED = " (estimated from encrypted traffic)"
 
 def status(facts: ClusterFacts, condition: Condition, writer: Writer) -> str:
     """Return the status at the end of the capture, from the same `condition` that `health` prints."""
+    return ". ".join(status_sentences(facts, condition, writer)) + "."
+
+
+def status_sentences(facts: ClusterFacts, condition: Condition, writer: Writer) -> list[str]:
+    """Return the sentences of `status` without their full stops. The first is about the leader."""
     members = condition.members
     assert members is not None  # only a capture without any cluster has none
     quorum = members_up(members, leads=condition.leader is not None) + (ESTIMATED if condition.estimated else "")
@@ -33,7 +38,7 @@ def status(facts: ClusterFacts, condition: Condition, writer: Writer) -> str:
         remarks += condition.faults
     names = (*members.voters, *members.others, *(name for finding in condition.findings for name in finding.servers))
     sentences += (capital(writer.shortened(remark, names)) for remark in remarks)
-    return ". ".join(sentences) + "."
+    return sentences
 
 
 def catching_up(condition: Condition) -> list[str]:
