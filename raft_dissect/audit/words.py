@@ -4,13 +4,22 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.words import server, servers
+from raft_dissect.diagnosis import words
+from raft_dissect.util.references import Text
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from raft_dissect.audit.knowledge.coverage import Coverage
     from raft_dissect.cluster.facts import ServerName
+
+
+def server(name: ServerName) -> str:
+    return f"server {name}"
+
+
+def servers(names: Sequence[ServerName]) -> str:
+    return Text(words.servers(names))
 
 
 def sender_of(coverage: Coverage) -> str:

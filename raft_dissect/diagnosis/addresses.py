@@ -9,8 +9,8 @@ from raft_dissect.cluster.state.down import closed_port
 from raft_dissect.cluster.state.moves import moves
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.thresholds import RECENT_NS
-from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
-from raft_dissect.diagnosis.words import SAFE_RESTART, capital, listed, seconds_between, server, servers
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
+from raft_dissect.diagnosis.words import SAFE_RESTART, listed, seconds_between, server, servers
 from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
@@ -25,31 +25,36 @@ def address_conflicts(facts: ClusterFacts, evidence: Evidence) -> Iterator[Findi
     for conflict in conflicts(facts, evidence):
         name, changes = server(conflict.server), conflict.changes
         if conflict.holder is not None:
-            text = (
-                f"The address of {name} is on the host of {server(conflict.holder)}: {conflict.host} has that host's "
-                f"MAC address ({conflict.macs[0]}), and refuses connections."
+            text = Description(
+                f"the address of {name} is on the host of {server(conflict.holder)}",
+                f"{conflict.host} has that host's MAC address ({conflict.macs[0]}), and refuses connections",
             )
         elif not changes:
-            text = (
-                f"Several hosts claim the address of {name}: {conflict.host} sends from MAC address "
-                f"{conflict.macs[0]}, but the responses go to {conflict.macs[1]}, and its connections fail."
+            text = Description(
+                f"several hosts claim the address of {name}",
+                f"{conflict.host} sends from MAC address {conflict.macs[0]}, but the responses go to "
+                f"{conflict.macs[1]}, and its connections fail",
             )
         elif len(changes) > 1:
-            text = (
-                f"Several hosts claim the address of {name}: {conflict.host} changed {len(changes)} times between the "
-                f"MAC addresses {listed(conflict.macs)}, and its connections failed."
+            text = Description(
+                f"several hosts claim the address of {name}",
+                f"{conflict.host} changed {len(changes)} times between the MAC addresses {listed(conflict.macs)}, "
+                "and its connections failed",
             )
         else:
-            text = (
-                f"Another host took over the address of {name}: {conflict.host} moved from MAC address "
-                f"{conflict.macs[0]} to {changes[0].mac}, and its connections failed at once."
+            text = Description(
+                f"another host took over the address of {name}",
+                f"{conflict.host} moved from MAC address {conflict.macs[0]} to {changes[0].mac}, and its "
+                "connections failed at once",
             )
-        yield Finding(
+        yield Finding.of(
             severity="problem",
             kind="address_conflict",
-            text=text,
-            advice=f"Find these MAC addresses with `ip link`, and leave {conflict.host} to {name} alone. Look for a "
-            "cloned virtual machine, a DHCP lease or a virtual IP address.",
+            description=text,
+            advice=Advice(
+                f"find these MAC addresses with `ip link`, and leave {conflict.host} to {name} alone",
+                "Look for a cloned virtual machine, a DHCP lease or a virtual IP address.",
+            ),
             servers=(conflict.server,),
             evidence=tuple(dict.fromkeys((conflict.begun, *(change.place for change in changes))))[:10],
             ended=conflict.ended,
@@ -62,14 +67,19 @@ def closed_listeners(facts: ClusterFacts, evidence: Evidence) -> Iterator[Findin
     for refusing in dict.fromkeys(failure.receiver for failure in facts.unreached if failure.kind == "refused"):
         if refusing not in moved and (first := closed_port(refusing, evidence)):
             name, last = server(refusing), evidence.at_port(refusing, "refused").last_until(evidence.end.time_ns)
-            yield Finding(
+            yield Finding.of(
                 severity="warning",
                 kind="not_listening",
-                text=f"{capital(name)} has refused new connections for "
-                f"{duration(seconds_between(first, evidence.end))}, although its established connections work. "
-                "A new leader could not reach it.",
-                advice=f"Run `ss -tlnp` on the host of {name}. If it is listening, look for a firewall rule that "
-                f"resets connections; otherwise it needs a restart. {SAFE_RESTART}",
+                description=Description(
+                    f"{name} has refused new connections for {duration(seconds_between(first, evidence.end))}, "
+                    "although its established connections work",
+                    context="A new leader could not reach it.",
+                ),
+                advice=Advice(
+                    f"run `ss -tlnp` on the host of {name}",
+                    "If it is listening, look for a firewall rule that resets connections; otherwise it needs a "
+                    f"restart. {SAFE_RESTART}",
+                ),
                 servers=(refusing,),
                 evidence=(first, last or first),
             )
@@ -83,14 +93,18 @@ def forgotten_connections(facts: ClusterFacts) -> Iterator[Finding]:
             by_pair.setdefault(frozenset((fault.sender, fault.receiver)), []).append(fault)
     for faults in by_pair.values():
         names, ends = (faults[0].receiver, faults[0].sender), [fault.ended for fault in faults]
-        yield Finding(
+        longest = max(seconds_between(fault.place, fault.ended or facts.end or fault.last) for fault in faults)
+        yield Finding.of(
             severity="warning",
             kind="connections_dropped",
-            text=f"Established connections between {servers(names)} delivered nothing for up to "
-            f"{duration(max(seconds_between(fault.place, fault.ended or facts.end or fault.last) for fault in faults))}"
-            ", although new connections worked.",
-            advice="Check for a stateful firewall, NAT or load balancer between them that has lost or expired their "
-            "state, for example after a reload.",
+            description=Description(
+                f"established connections between {servers(names)} delivered nothing for up to "
+                f"{duration(longest)}, although new connections worked"
+            ),
+            advice=Advice(
+                "check for a stateful firewall, NAT or load balancer between them that has lost or expired their "
+                "state, for example after a reload"
+            ),
             servers=names,
             evidence=tuple(dict.fromkeys(fault.place for fault in faults))[:10],
             ended=None if None in ends else max(filter(None, ends)),
@@ -103,12 +117,14 @@ def translated_sources(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
     links = [link for known in facts.servers if never_seen for link in evidence.unattributed(known.name)]
     if links:
         sources = list(dict.fromkeys(host for link in links for host in evidence.hosts(link.sender)))
-        yield Finding(
+        yield Finding.of(
             severity="note",
             kind="translated_sources",
-            text=f"Raft traffic comes from {listed(sources)}, where no server listens, as with NAT or a second "
-            f"address. It probably belongs to {servers(never_seen, 'or')}, but cannot be attributed.",
-            advice="Handshakes identify the senders: run `live --process` until the servers reconnect.",
+            description=Description(
+                f"Raft traffic comes from {listed(sources)}, where no server listens, as with NAT or a second address",
+                context=f"It probably belongs to {servers(never_seen, 'or')}, but cannot be attributed.",
+            ),
+            advice=Advice("handshakes identify the senders: run `live --process` until the servers reconnect"),
             servers=tuple(never_seen),
             evidence=(),
         )
@@ -125,12 +141,15 @@ def unresolved_addresses(facts: ClusterFacts) -> Iterator[Finding]:
     if current and not (members.shows_all and all(name in missing or facts.last_seen(name) for name in members.voters)):
         hosts = listed(sorted({lost.address for lost in current})[:MAX_SEPARATE_FINDINGS])
         askers = tuple(dict.fromkeys(lost.sender for lost in current))
-        yield Finding(
+        yield Finding.of(
             severity="note",
             kind="unresolved_address",
-            text=f"Nothing responds at {hosts}: the ARP requests or neighbour solicitations of {servers(askers)} get "
-            "no reply. The capture does not show whether that is a member's address.",
-            advice=f"If a member uses {hosts}, check its host and its address. --members identifies it.",
+            description=Description(
+                f"nothing responds at {hosts}",
+                f"the ARP requests or neighbour solicitations of {servers(askers)} get no reply",
+                context="The capture does not show whether that is a member's address.",
+            ),
+            advice=Advice(f"if a member uses {hosts}, check its host and its address", "--members identifies it."),
             servers=(),
             evidence=tuple(sorted(lost.place for lost in current))[:10],
         )

@@ -5,10 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.thresholds import LARGE_SEGMENT
-from raft_dissect.diagnosis.findings import Effect, Finding
+from raft_dissect.diagnosis.findings import Advice, Description, Effect, Finding
 from raft_dissect.diagnosis.words import (
     FULL_SIZED_PING,
-    NETWORK_BETWEEN,
     quorum_impact,
     seconds_between,
     server,
@@ -21,6 +20,10 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, LinkFault, ServerName
     from raft_dissect.values import Place
+
+
+NETWORK_BETWEEN = Advice("check the network between them: switches, routes, VPN and firewalls")
+"""Advice for servers that cannot reach each other."""
 
 
 def blocked_links(facts: ClusterFacts) -> Iterator[Finding]:
@@ -109,17 +112,20 @@ def _partition(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
     between = f"{servers(sides[0])} and {servers(sides[1])}" if len(sides) == 2 else f"some of {servers(names)}"
     ordered = tuple(name for side in sides for name in side)
     span = _span(facts, faults[0].place, ended)
-    return Finding(
+    return Finding.of(
         severity="warning",
         kind="partition",
-        text=f"Network partition: no traffic {span.verb('was', 'has been')} delivered between {between} {span.text}, "
-        f"although the hosts {span.verb('were', 'are')} up.{_impact(facts, ordered, ended)}",
+        description=Description(
+            "network partition",
+            f"no traffic {span.verb('was', 'has been')} delivered between {between} {span.text}, although the "
+            f"hosts {span.verb('were', 'are')} up",
+            context=_impact(facts, ordered, ended),
+        ),
         advice=NETWORK_BETWEEN,
         servers=ordered,
         evidence=tuple(dict.fromkeys(fault.place for fault in faults))[:10],
         ended=ended,
-        effects=tuple(_retransmissions(facts, faults, ordered)),
-    )
+    )._replace(effects=tuple(_retransmissions(facts, faults, ordered)))
 
 
 def _retransmissions(
@@ -160,10 +166,10 @@ def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
     ended = None if None in ends else max(filter(None, ends))
     link, span = f"from {servers(senders)} to {server(receiver)}", _span(facts, faults[0].place, ended)
     name, text, advice = _DESCRIBED[kind](proving, link, span)
-    return Finding(
+    return Finding.of(
         severity="warning" if name == "firewall" else "problem",
         kind=name,
-        text=text + _impact(facts, (receiver, *senders), ended),
+        description=text.followed_by(_impact(facts, (receiver, *senders), ended)),
         advice=advice,
         servers=(receiver, *senders),
         evidence=tuple(dict.fromkeys(place for fault in faults for place in (fault.place, fault.last)))[:10],
@@ -171,51 +177,64 @@ def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
     )
 
 
-def _open_the_port(faults: Sequence[LinkFault]) -> str:
-    return f"Open the port of {server(faults[0].receiver)} in the firewall on its host, or on the path to it."
+def _open_the_port(faults: Sequence[LinkFault]) -> Advice:
+    return Advice(f"open the port of {server(faults[0].receiver)} in the firewall on its host, or on the path to it")
 
 
-def _rejected(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, str, str]:
+def _rejected(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:
     errors = counted(sum(fault.times for fault in faults), "ICMP error")
     sender = f" from {faults[0].by}" if faults[0].by else ""
-    text = f"A firewall {span.verb('rejected', 'has rejected')} traffic {link} {span.text} ({errors}{sender})."
-    return "firewall", text, _open_the_port(faults)
-
-
-def _filtered(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, str, str]:
-    text = (
-        f"Connection attempts {link} {span.verb('got', 'have had')} no response {span.text}, although its host "
-        f"{span.verb('was', 'is')} up: a firewall {span.verb('dropped', 'drops')} them."
+    text = Description(
+        f"a firewall {span.verb('rejected', 'has rejected')} traffic {link} {span.text} ({errors}{sender})"
     )
     return "firewall", text, _open_the_port(faults)
 
 
-def _mtu(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, str, str]:
+def _filtered(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:
+    text = Description(
+        f"connection attempts {link} {span.verb('got', 'have had')} no response {span.text}, although its "
+        f"host {span.verb('was', 'is')} up",
+        f"a firewall {span.verb('dropped', 'drops')} them",
+    )
+    return "firewall", text, _open_the_port(faults)
+
+
+def _mtu(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:
     segments = f"segments of {size(faults[0].size)}" if faults[0].size else "some segments"
     return (
         "large_packets_lost",
-        f"Large packets {link} {span.verb('were', 'have been')} lost {span.text}: {segments} were never "
-        "acknowledged, while smaller ones arrived.",
-        "Check the MTU of the path (VPN, VXLAN, bridge, jumbo frames). To see whether full-sized packets from "
-        f"{server(faults[0].sender)} pass, run {FULL_SIZED_PING}.",
+        Description(
+            f"large packets {link} {span.verb('were', 'have been')} lost {span.text}",
+            f"{segments} were never acknowledged, while smaller ones arrived",
+        ),
+        Advice(
+            "check the MTU of the path (VPN, VXLAN, bridge, jumbo frames)",
+            f"To see whether full-sized packets from {server(faults[0].sender)} pass, run {FULL_SIZED_PING}.",
+        ),
     )
 
 
-def _blocked(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, str, str]:
+def _blocked(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:
     fault, unacknowledged = faults[0], f"{span.verb('were not', 'have not been')} acknowledged {span.text}"
     if all((fault.size or 0) >= LARGE_SEGMENT for fault in faults):
         return (
             "server_unresponsive",
-            f"Segments {link} {unacknowledged}, although its host kept sending. All of them were large, "
-            "so a firewall and an MTU problem look the same.",
-            f"Check the firewall at {server(fault.receiver)}, and the MTU of the path. To test the MTU, run "
-            f"{FULL_SIZED_PING}.",
+            Description(
+                f"segments {link} {unacknowledged}, although its host kept sending",
+                context="All of them were large, so a firewall and an MTU problem look the same.",
+            ),
+            Advice(
+                f"check the firewall at {server(fault.receiver)}, and the MTU of the path",
+                f"To test the MTU, run {FULL_SIZED_PING}.",
+            ),
         )
     return (
         "lost_one_way",
-        f"Packets {link} {unacknowledged}, although the other direction {span.verb('worked', 'works')}.",
-        f"Check for a firewall at {server(fault.receiver)}, or on the path, that drops traffic from "
-        f"{server(fault.sender)}.",
+        Description(f"packets {link} {unacknowledged}, although the other direction {span.verb('worked', 'works')}"),
+        Advice(
+            f"check for a firewall at {server(fault.receiver)}, or on the path, that drops traffic from "
+            f"{server(fault.sender)}"
+        ),
     )
 
 
@@ -226,12 +245,16 @@ def packets_too_big(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield the paths for which a router keeps reporting that packets are too large."""
     for error in facts.unreached:
         if error.kind == "too_big" and error.times > 1:
-            yield Finding(
+            router = f"router {error.by}" if error.by else "a router"
+            yield Finding.of(
                 severity="warning",
                 kind="large_packets_lost",
-                text=f"{error.by or 'A router'} reported {error.times} times that packets from {server(error.sender)} "
-                f"to {server(error.receiver)} are too large: the path MTU is {error.mtu} bytes.",
-                advice="Set the MTU of both hosts to that, or allow ICMP so that path MTU discovery works.",
+                description=Description(
+                    f"{router} reported {error.times} times that packets from {server(error.sender)} "
+                    f"to {server(error.receiver)} are too large",
+                    f"the path MTU is {error.mtu} bytes",
+                ),
+                advice=Advice("set the MTU of both hosts to that, or allow ICMP so that path MTU discovery works"),
                 servers=(error.receiver, error.sender),
                 evidence=(error.place, error.last),
                 ended=error.last,

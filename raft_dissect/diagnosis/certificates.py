@@ -7,8 +7,9 @@ from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.handshakes import handshake_failures, outsider
-from raft_dissect.diagnosis.findings import Finding
+from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import listed, quorum_impact, seconds_between, server, servers
+from raft_dissect.util.references import reference
 from raft_dissect.util.units import SECOND_NS, duration
 
 if TYPE_CHECKING:
@@ -37,16 +38,14 @@ def aborted_handshakes(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
 def _of_other_program(failure: HandshakeFailure) -> Finding:
     handshakes, (client, name) = failure.handshakes, failure.ends
     invalid = dict(filter(None, map(_invalid, handshakes)))
-    sentences = [
-        f"{len(handshakes):,} TLS handshakes from {client} to {server(name)} were aborted, "
-        f"{_aborting_side(handshakes)}.",
-        *_reasons(handshakes, invalid),
-    ]
-    return Finding(
+    summary = f"{len(handshakes):,} TLS handshakes from {client} to {server(name)} were aborted"
+    return Finding.of(
         severity="note",
         kind="handshakes_aborted",
-        text=" ".join(sentences),
-        advice=f"If {client} is a member, check its certificate and its clock. A capture on the leader shows that.",
+        description=Description(f"{summary}, {_aborting_side(handshakes)}").followed_by(*_reasons(handshakes, invalid)),
+        advice=Advice(
+            f"if {client} is a member, check its certificate and its clock", "A capture on the leader shows that."
+        ),
         servers=(name,),
         evidence=tuple(found.abort.place for found in handshakes[:10]),
     )
@@ -62,15 +61,14 @@ def _finding(pairs: Sequence[HandshakeFailure], facts: ClusterFacts, evidence: E
     is_star = counts[names[0]] == len(pairs)
     between = f"between {server(names[0])} and {servers(names[1:])}" if is_star else f"among {servers(names)}"
     seconds = seconds_between(handshakes[0].abort.place, handshakes[-1].abort.place)
-    sentences = [
-        f"Every TLS handshake {between} {'failed' if ended else 'fails'}: {len(handshakes):,} were aborted in "
-        f"{duration(seconds)}, {_aborting_side(handshakes)}.",
-        *_reasons(handshakes, invalid),
-    ]
-    return Finding(
+    description = Description(
+        f"every TLS handshake {between} {'failed' if ended else 'fails'}",
+        f"{len(handshakes):,} were aborted in {duration(seconds)}, {_aborting_side(handshakes)}",
+    )
+    return Finding.of(
         severity="warning" if ended else "problem",
         kind="handshakes_aborted",
-        text=" ".join(sentences) + ("" if ended else _impact(names, facts)),
+        description=description.followed_by(*_reasons(handshakes, invalid), "" if ended else _impact(names, facts)),
         advice=_advice(names, suspect, list(invalid)),
         servers=tuple(names),
         evidence=tuple(found.abort.place for found in handshakes[:10]),
@@ -81,7 +79,8 @@ def _finding(pairs: Sequence[HandshakeFailure], facts: ClusterFacts, evidence: E
 def _aborting_side(handshakes: Sequence[AbortedHandshake]) -> str:
     sides = {found.abort.by_client for found in handshakes}
     counts = Counter(found.by for found in handshakes).most_common()
-    who = listed([f"{count:,} by {name}" for name, count in counts]) if len(counts) > 1 else f"all by {counts[0][0]}"
+    shares = [f"{count:,} by {reference(name)}" for name, count in counts]
+    who = listed(shares) if len(counts) > 1 else f"all by {reference(counts[0][0])}"
     return who if len(sides) > 1 else f"{who}, on the {'connecting' if sides.pop() else 'accepting'} side"
 
 
@@ -108,15 +107,17 @@ def _date(seconds: int) -> str:
 def _impact(names: Sequence[ServerName], facts: ClusterFacts) -> str:
     absent = [absence.server for absence in facts.absences if absence.ended is None and absence.server in names]
     if not facts.confirmed:
-        return " No Raft traffic was seen, so these hosts are only assumed to be a cluster."
+        return "No Raft traffic was seen, so these hosts are only assumed to be a cluster."
     if absent:
         return quorum_impact(facts, absent[0])
-    return " These servers cannot open new connections to each other."
+    return "These servers cannot open new connections to each other."
 
 
-def _advice(names: Sequence[ServerName], suspect: ServerName | None, invalid: Sequence[ServerName]) -> str:
+def _advice(names: Sequence[ServerName], suspect: ServerName | None, invalid: Sequence[ServerName]) -> Advice:
     if invalid:
-        return f"Check the clocks, then renew the certificate of {servers(invalid)}."
+        return Advice(f"check the clocks, then renew the certificate of {servers(invalid)}")
     if suspect is not None:
-        return f"Compare the cluster certificate and the clock of {server(suspect)} with those of the other members."
-    return f"Compare the cluster certificates and the clocks of {servers(names)}, and check the expiry dates."
+        return Advice(
+            f"compare the cluster certificate and the clock of {server(suspect)} with those of the other members"
+        )
+    return Advice(f"compare the cluster certificates and the clocks of {servers(names)}, and check the expiry dates")

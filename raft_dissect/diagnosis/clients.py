@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.findings import Finding
+from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import server
 from raft_dissect.util.addresses import split
 from raft_dissect.util.units import duration
@@ -41,12 +41,15 @@ def client_waits(facts: ClusterFacts, waited: Waited | None) -> Iterator[Finding
 def _long_wait(name: ServerName, statement: Statement) -> Finding:
     seconds = statement.seconds or 0.0
     breakdown, advice = _time_breakdown(statement, name)
-    return Finding(
+    return Finding.of(
         "warning" if seconds >= _LONG_SECONDS else "note",
         "long_wait",
-        f"Client {statement.stream.source} waited {duration(seconds)} for {server(name)} to answer {_sql(statement)}: "
-        f"{breakdown}.",
-        f"{advice}. `raft-dissect sql --top` shows the total time of each statement.",
+        Description(
+            f"client {statement.stream.source} waited {duration(seconds)} for {server(name)} to answer "
+            f"{_sql(statement)}",
+            breakdown,
+        ),
+        Advice(advice, "`raft-dissect sql --top` shows the total time of each statement."),
         (name,),
         (statement.begun,),
         ended=statement.ended,
@@ -84,14 +87,14 @@ def _time_breakdown(statement: Statement, name: ServerName) -> tuple[str, str]:
     waits = statement.waits
     if waits is not None and waits.longest == "followers":
         stored = f"the followers took {duration(waits.followers)} of that to persist it"
-        return stored, "Check their disks with `iostat -x`, and the network to them"
+        return stored, "check their disks with `iostat -x`, and the network to them"
     if waits is not None and waits.longest == "leader":
         stored = f"the leader took {duration(waits.leader)} of that to persist it"
-        return stored, f"Check the disk of {server(name)} with `iostat -x`"
+        return stored, f"check the disk of {server(name)} with `iostat -x`"
     if statement.locked_by is not None and statement.ended is not None:
-        return _concurrent_writer(statement.locked_by, statement.ended), "Check what keeps its transaction open"
+        return _concurrent_writer(statement.locked_by, statement.ended), "check what keeps its transaction open"
     if statement.failure is not None:
-        return f"then it failed ({statement.failure.text})", "Check the cluster's events at that time"
+        return f"then it failed ({statement.failure.text})", "check the cluster's events at that time"
     if waits is None:
         return _without_entry(statement)
     return _executed(f"{duration(waits.execution)} of that")
@@ -108,9 +111,9 @@ def _without_entry(statement: Statement) -> tuple[str, str]:
     """Describe the latency of a statement that replicated no log entry."""
     if statement.rows is not None:
         return _executed("that long")
-    return "the capture does not show why", "Check the other statements at that time"
+    return "the capture does not show why", "check the other statements at that time"
 
 
 def _executed(took: str) -> tuple[str, str]:
-    advice = "Check for long transactions and for queries without an index"
+    advice = "check for long transactions and for queries without an index"
     return f"SQLite took {took} to execute it or earlier statements", advice

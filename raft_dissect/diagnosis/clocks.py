@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.findings import Finding
+from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import server
 from raft_dissect.util.addresses import split
 from raft_dissect.util.units import counted, duration
@@ -14,6 +14,10 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.values import ClockDifference
+
+
+_CHECK_ONE = Advice("check NTP on that host")
+_CHECK_BOTH = Advice("check NTP on both hosts", "Either clock may be wrong.")
 
 
 def clocks_differ(
@@ -28,16 +32,18 @@ def clocks_differ(
         where = "" if name is None else f" ({server(name)})"
         which = "ahead of" if clock.ahead_ns > 0 else "behind"
         them = "the others" if len(others) > 1 else f"that of {others[0]}"
-        yield Finding(
+        yield Finding.of(
             "warning",
             "clocks_differ",
-            f"The clock of {files[clock.files[0]]}{more}{where} is {duration(abs(clock.ahead_ns) / 1e9)} {which} "
-            f"{them}. The timestamps were corrected.",
-            "Check NTP on that host." if len(others) > 1 else "Check NTP on both hosts. Either clock may be wrong.",
+            Description(
+                f"the clock of {files[clock.files[0]]}{more}{where} is "
+                f"{duration(abs(clock.ahead_ns) / 1e9)} {which} {them}",
+                context="The timestamps were corrected.",
+            ),
+            _CHECK_ONE if len(others) > 1 else _CHECK_BOTH,
             () if name is None else (name,),
             (clock.place,),
-            number,
-        )
+        )._replace(cluster=number)
 
 
 def _server(clock: ClockDifference, clusters: Sequence[ClusterFacts]) -> tuple[int, ServerName | None]:

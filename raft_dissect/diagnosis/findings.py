@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from raft_dissect.diagnosis.words import capital
+from raft_dissect.util.references import Text, joined, template_of
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -19,16 +22,60 @@ MAX_SEPARATE_FINDINGS = 10
 """Maximum number of occurrences that are reported individually. More are merged into one finding."""
 
 
+class Description(NamedTuple):
+    """What a finding reports, as templates (see `util/references.py`)."""
+
+    summary: str
+    """The fault, as a clause that `health` can print by itself."""
+    detail: str = ""
+    """The evidence, as a clause."""
+    context: str = ""
+    """Further sentences, such as the impact on quorum."""
+
+    @property
+    def text(self) -> Text:
+        """The whole description, in sentences."""
+        return _sentences(joined(": ", (self.summary, self.detail)), self.context)
+
+    def followed_by(self, *sentences: str) -> Description:
+        """Return the description with more context. Empty sentences are left out."""
+        return self._replace(context=" ".join(filter(None, (self.context, *sentences))))
+
+
+class Advice(NamedTuple):
+    """What a finding recommends, as templates."""
+
+    action: str
+    """The first thing to do, as a clause. `health` prints it alone, so it must not risk data or quorum."""
+    follow_up: str = ""
+    """Further sentences. A step that can lose data or quorum belongs here, with its precondition."""
+
+    @property
+    def text(self) -> Text:
+        """The whole advice, in sentences."""
+        return _sentences(self.action, self.follow_up)
+
+    def format(self, **values: str) -> Advice:
+        """Fill the fields of both parts, as `str.format` does."""
+        return Advice(self.action.format(**values), self.follow_up.format(**values))
+
+
+def _sentences(clause: str, rest: str) -> Text:
+    return joined(" ", (f"{capital(template_of(clause))}.", rest))
+
+
 class Step(NamedTuple):
     """A fault and the action that it calls for, as two clauses of the line that `health` prints."""
 
     fault: str
     action: str
+    is_direct: bool = False
+    """Whether a host or a probe shows the fault."""
 
     @property
-    def text(self) -> str:
+    def text(self) -> Text:
         """Both clauses; either may be empty."""
-        return ": ".join(filter(None, self))
+        return joined(": ", (self.fault, self.action))
 
 
 class Effect(NamedTuple):
@@ -42,11 +89,9 @@ class Effect(NamedTuple):
     severity: Severity = "note"
     advice: str = ""
     ended: Place | None = None
-
-    @property
-    def summary(self) -> str:
-        """As for `Finding`."""
-        return _first_sentence(self.text).partition(": ")[0]
+    summary: str = ""
+    detail: str = ""
+    action: str = ""
 
 
 class Finding(NamedTuple):
@@ -56,9 +101,9 @@ class Finding(NamedTuple):
     kind: str
     """One of `KINDS` in `kinds.py`."""
     text: str
-    """The fault, its evidence and its impact. `health` prints the part before the first colon."""
+    """The fault, its evidence and its impact."""
     advice: str
-    """The recommended action. `health` prints its first sentence."""
+    """The recommended action."""
     servers: tuple[ServerName, ...]
     """The affected servers, the faulty one first. If that is a stand-by or spare, `health` is usually not degraded."""
     evidence: tuple[Place, ...]
@@ -71,27 +116,37 @@ class Finding(NamedTuple):
     """The consequences of this finding, in order of detection."""
     caused_by: int | None = None
     """Index of this finding's root cause in `Report.findings`; None if it is itself a root cause."""
+    summary: str = ""
+    """The fault without its evidence, as a clause."""
+    detail: str = ""
+    """The evidence, as a clause; empty if the summary includes it."""
+    action: str = ""
+    """The first thing to do, as a clause."""
 
-    @property
-    def statement(self) -> str:
-        """The fault and its evidence, as a clause."""
-        return _first_sentence(self.text)
-
-    @property
-    def summary(self) -> str:
-        """The fault without its evidence, as a clause."""
-        return self.statement.partition(": ")[0]
-
-    @property
-    def action(self) -> str:
-        """The first thing to do, as a clause."""
-        return _first_sentence(self.advice)
-
-
-def _first_sentence(text: str) -> str:
-    """Return the first sentence of a text, in a form that can follow a colon or semicolon."""
-    sentence = text.partition(". ")[0].removesuffix(".")
-    return sentence[:1].lower() + sentence[1:]
+    @classmethod
+    def of(
+        cls,
+        severity: Severity,
+        kind: str,
+        description: Description,
+        advice: Advice,
+        servers: tuple[ServerName, ...],
+        evidence: tuple[Place, ...],
+        ended: Place | None = None,
+    ) -> Finding:
+        """Return a finding whose texts are rendered from their parts, and keep their references to servers."""
+        return cls(
+            severity=severity,
+            kind=kind,
+            text=description.text,
+            advice=advice.text,
+            servers=servers,
+            evidence=evidence,
+            ended=ended,
+            summary=Text(description.summary),
+            detail=Text(description.detail),
+            action=Text(advice.action),
+        )
 
 
 def last_unless_recurring(times: Sequence[Place], end: Place | None) -> Place | None:

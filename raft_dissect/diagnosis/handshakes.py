@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.thresholds import HANDSHAKE_NS, MIN_REFUSALS
-from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.words import capital, server
+from raft_dissect.diagnosis.findings import Advice, Description, Finding
+from raft_dissect.diagnosis.words import server
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -26,12 +26,14 @@ def stalled_handshakes(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
         since_ns = evidence.since_ns if answered is None else answered.time_ns + 1
         stalled = evidence.at_port(name, "stalled").starts(since_ns, evidence.end.time_ns - HANDSHAKE_NS)
         if len(stalled) >= MIN_REFUSALS and evidence.raft_from(name).first_from(stalled[-1].time_ns + 1):
-            yield Finding(
+            yield Finding.of(
                 severity="problem",
                 kind="handshakes_stalled",
-                text=f"{capital(server(name))} accepts no new clients: its last {len(stalled)} handshakes got no "
-                "response, although its established connections work.",
-                advice=f"Check whether {server(name)} has run out of file descriptors.",
+                description=Description(
+                    f"{server(name)} accepts no new clients",
+                    f"its last {len(stalled)} handshakes got no response, although its established connections work",
+                ),
+                advice=Advice(f"check whether {server(name)} has run out of file descriptors"),
                 servers=(name,),
                 evidence=tuple(stalled[:10]),
             )

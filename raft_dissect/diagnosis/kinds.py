@@ -41,14 +41,15 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 
-Subject = Literal["server", "absence", "link", "catch_up", "latency", "writes", "upgrade"]
+Subject = Literal["server", "absence", "link", "catch_up", "latency", "writes", "upgrade", "peers", "certificate"]
 """What a kind of finding is about.
 
 - `server`: its first server. `absence`: its first server, which is missing.
 - `link`: the link between its first two servers, of which either may be at fault.
 - `catch_up`: a follower that may not catch up by itself.
 - `latency`: a delay of every write. `writes`: writes that fail or do not complete.
-- `upgrade`: the versions of all members.
+- `upgrade`: the versions of all members. `peers`: several servers that the observer cannot reach.
+- `certificate`: a certificate, which does not explain why a server is missing.
 """
 
 
@@ -113,12 +114,14 @@ _IN_DOUBT_NS = 2_000_000_000
 _UNREACHABLE_EFFECTS = (*_ABSENCES, "not_listening", "peers_down", *_ABSENCE_EFFECTS)
 
 
-def _direct(meaning: str, *topics: str, effects: tuple[str, ...] = ()) -> Kind:
-    return Kind(meaning, hosts.host_faults, effects, tracks_end=True, topics=topics, is_direct=True)
+def _direct(meaning: str, *topics: str, effects: tuple[str, ...] = (), subject: Subject = "server") -> Kind:
+    return Kind(meaning, hosts.host_faults, effects, tracks_end=True, topics=topics, subject=subject, is_direct=True)
 
 
 KINDS: dict[str, Kind] = {
-    "not_running": _direct("the local server is not running, or cannot start", "logs", effects=_ABSENCE_EFFECTS),
+    "not_running": _direct(
+        "the local server is not running, or cannot start", "logs", effects=_ABSENCE_EFFECTS, subject="absence"
+    ),
     "process_stalled": _direct("the local server is paused, or starved of CPU, memory or I/O", "starvation"),
     "out_of_files": _direct("the local server has no free file descriptors", "open-files"),
     "no_listener": _direct("the local server has no listening socket", "logs", effects=_UNREACHABLE_EFFECTS),
@@ -128,8 +131,10 @@ KINDS: dict[str, Kind] = {
     "no_voters": _direct("the stored configuration has no voter", "quorum"),
     "not_a_member": _direct("the local server was removed from the cluster", "membership", effects=_ABSENCE_EFFECTS),
     "not_contacted": _direct("the peers run, but none connects to the local server", "addresses", "network"),
-    "probe_failed": _direct("a member does not respond to `health --probe`", "logs", "network"),
-    "certificate_invalid": _direct("a probed member's certificate is expired or not yet valid", "certificates"),
+    "probe_failed": _direct("a member does not respond to `health --probe`", "logs", "network", subject="absence"),
+    "certificate_invalid": _direct(
+        "a probed member's certificate is expired or not yet valid", "certificates", subject="certificate"
+    ),
     "blocking_statement": Kind(
         "a long SQL statement kept the leader from sending heartbeats (cowsql, and dqlite before v1.18.3)",
         None,
@@ -550,6 +555,7 @@ KINDS: dict[str, Kind] = {
         tracks_end=True,
         topics=("quorum", "logs"),
         isolates=True,
+        subject="peers",
     ),
     "no_election": Kind(
         "the servers run and know no leader, but none requests votes",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.moves import old_names
-from raft_dissect.diagnosis.findings import Finding
+from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.visibility import unseen_leaders
 from raft_dissect.diagnosis.words import listed, server, servers
 
@@ -16,11 +16,14 @@ if TYPE_CHECKING:
 
 _MIN_REQUESTS = 3
 """Minimum number of unanswered requests that indicates missing responses."""
-_SAVE_AGAIN = "Save the current list of this cluster's members, and pass it with --members."
-_UNUSED_LIST: dict[ListProblem, tuple[str, str]] = {
-    "no_roles": ("it has no roles", "Save the member list with its roles."),
+_SAVE_AGAIN = Advice("save the current list of this cluster's members, and pass it with --members")
+_UNUSED_LIST: dict[ListProblem, tuple[str, Advice]] = {
+    "no_roles": ("it has no roles", Advice("save the member list with its roles")),
     "no_voters": ("it has no voter", _SAVE_AGAIN),
-    "unresolved": ("its DNS names cannot be matched to addresses", "Replace the names in the list by IP addresses."),
+    "unresolved": (
+        "its DNS names cannot be matched to addresses",
+        Advice("replace the names in the list by IP addresses"),
+    ),
     "other_cluster": ("none of its members is in the capture, so it may belong to another cluster", _SAVE_AGAIN),
     "outdated": ("it is out of date, because it omits the leader or lists a follower as a spare", _SAVE_AGAIN),
 }
@@ -37,11 +40,11 @@ def begun_midway(facts: ClusterFacts) -> Iterator[Finding]:
     names = tuple(known.name for known in midway)
     shown = f"{servers(unknown or names)} {'is' if len(unknown or names) == 1 else 'are'}"
     text = f"{shown} shown by address instead of id" if unknown else f"{shown} identified by inference"
-    yield Finding(
+    yield Finding.of(
         "note",
         "begun_midway",
-        f"The capture started mid-connection, so {text}.",
-        "To see ids, capture until a server reconnects.",
+        Description(f"the capture started mid-connection, so {text}"),
+        Advice("to see ids, capture until a server reconnects"),
         names,
         tuple(known.first_seen for known in midway if known.first_seen is not None)[:10],
     )
@@ -57,12 +60,14 @@ def one_sided(facts: ClusterFacts) -> Iterator[Finding]:
             or pair.follower in old_names(facts)
         ):
             continue
-        yield Finding(
+        yield Finding.of(
             "note",
             "one_sided",
-            f"The responses of {server(pair.follower)} to {server(pair.leader)} are not in the capture, so its latency "
-            "and lag are unknown.",
-            "Capture both directions. Responses use a separate connection, which the follower opens.",
+            Description(
+                f"the responses of {server(pair.follower)} to {server(pair.leader)} are not in the capture, so "
+                "its latency and lag are unknown"
+            ),
+            Advice("capture both directions", "Responses use a separate connection, which the follower opens."),
             (pair.follower, pair.leader),
             (pair.place,),
         )
@@ -71,11 +76,13 @@ def one_sided(facts: ClusterFacts) -> Iterator[Finding]:
 def captured_one_way(facts: ClusterFacts) -> Iterator[Finding]:
     """Report a capture that has repeated connection attempts, but no packets in the reverse direction."""
     if facts.one_way:
-        yield Finding(
+        yield Finding.of(
             "note",
             "one_way",
-            "The capture has only packets towards the servers' ports, so it cannot show why connections failed.",
-            "Capture both directions, with a filter such as `port 9000` instead of `dst port 9000`.",
+            Description(
+                "the capture has only packets towards the servers' ports, so it cannot show why connections failed"
+            ),
+            Advice("capture both directions, with a filter such as `port 9000` instead of `dst port 9000`"),
             (),
             (),
         )
@@ -88,12 +95,14 @@ def requests_are_missing(facts: ClusterFacts) -> Iterator[Finding]:
         return
     unseen = [leader.first for leader in facts.unseen_leaders]
     first = min(unseen or [flow.first for flow in facts.traffic if flow.receiver in names])
-    yield Finding(
+    yield Finding.of(
         "note",
         "unseen_leader",
-        f"Followers respond to {servers(names)}, whose requests are not in the capture. The leadership history is "
-        "incomplete.",
-        "Capture both directions, preferably on the leader.",
+        Description(
+            f"followers respond to {servers(names)}, whose requests are not in the capture",
+            context="The leadership history is incomplete.",
+        ),
+        Advice("capture both directions, preferably on the leader"),
         names,
         (first,),
     )
@@ -106,14 +115,18 @@ def member_list_mismatch(facts: ClusterFacts) -> Iterator[Finding]:
         return
     if mismatch.problem is not None:
         reason, advice = _UNUSED_LIST[mismatch.problem]
-        text = f"The member list is not used: {reason}."
+        description = Description("the member list is not used", reason)
     elif mismatch.unresolved:
-        text = (
-            f"Some listed members are not in the capture, and it does not show which of {listed(mismatch.unresolved)} "
-            "they are."
+        description = Description(
+            "some listed members are not in the capture, and it does not show which of "
+            f"{listed(mismatch.unresolved)} they are"
         )
-        advice = "Check that each name resolves to the right address on every member, with `getent hosts NAME`."
+        advice = Advice("check that each name resolves to the right address on every member, with `getent hosts NAME`")
     else:
-        text = f"The member list does not include {servers(mismatch.unlisted)}."
-        advice = "Check whether the list is out of date. A removed member, or one behind NAT, is not listed either."
-    yield Finding("note", "member_list_mismatch", text, advice, (), (mismatch.place,) if mismatch.place else ())
+        description = Description(f"the member list does not include {servers(mismatch.unlisted)}")
+        advice = Advice(
+            "check whether the list is out of date", "A removed member, or one behind NAT, is not listed either."
+        )
+    yield Finding.of(
+        "note", "member_list_mismatch", description, advice, (), (mismatch.place,) if mismatch.place else ()
+    )

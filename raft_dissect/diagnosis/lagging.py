@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.health import health
-from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.words import capital, quorum_impact, seconds_between, server
+from raft_dissect.diagnosis.findings import Advice, Description, Finding
+from raft_dissect.diagnosis.words import quorum_impact, seconds_between, server
 from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
@@ -28,10 +28,10 @@ def lagging_followers(facts: ClusterFacts) -> Iterator[Finding]:
             text, advice = _in_transit(backlog, seconds)
         else:
             text, advice = _measured(backlog) if backlog.evidence == "entries" else _estimated(backlog, seconds)
-        yield Finding(
+        yield Finding.of(
             severity="warning",
             kind="lagging_follower",
-            text=text + _impact(backlog, facts),
+            description=text.followed_by(_impact(backlog, facts)),
             advice=advice,
             servers=(backlog.follower, backlog.leader),
             evidence=(backlog.place,),
@@ -42,36 +42,43 @@ def _impact(backlog: Backlog, facts: ClusterFacts) -> str:
     members = health(facts).members
     others = set(members.voters) - {backlog.leader, backlog.follower}
     if not others and (members.is_known or facts.vantage == backlog.leader):
-        return " The leader has no other voter, so the cluster has no fault tolerance."
+        return "The leader has no other voter, so the cluster has no fault tolerance."
     return quorum_impact(facts, backlog.follower) or " It does not count towards fault tolerance."
 
 
-def _measured(backlog: Backlog) -> tuple[str, str]:
+def _measured(backlog: Backlog) -> tuple[Description, Advice]:
     assert backlog.entries is not None
     follower, trend = server(backlog.follower), backlog.entries_per_second
     of_size = "" if backlog.bytes is None else f" ({size(backlog.bytes)})"
     lag = f"{counted(backlog.entries, 'entry')}{of_size} behind {server(backlog.leader)}"
-    check = f"Check the disk of {follower} (`df`, `dmesg`, `iostat -x`), and the bandwidth from the leader to it."
+    check = Advice(
+        f"check the disk of {follower} (`df`, `dmesg`, `iostat -x`), and the bandwidth from the leader to it"
+    )
     if trend is None:
-        return f"{capital(follower)} is {lag}.", check
+        return Description(f"{follower} is {lag}"), check
     if backlog.seconds_left is None:
         growth = f"grows by {_rate(trend)}" if trend else "is not shrinking"
-        return f"{capital(follower)} is not keeping up: it is {lag}. The lag {growth}, so it will not catch up.", check
+        outlook = f"The lag {growth}, so it will not catch up."
+        return Description(f"{follower} is not keeping up", f"it is {lag}", outlook), check
+    outlook = f"The lag shrinks by {_rate(-trend)}, so it needs about {duration(backlog.seconds_left)} more."
     return (
-        f"{capital(follower)} is catching up: it is {lag}. The lag shrinks by {_rate(-trend)}, so it needs about "
-        f"{duration(backlog.seconds_left)} more.",
-        f"Wait until {follower} has caught up before you stop another server.",
+        Description(f"{follower} is catching up", f"it is {lag}", outlook),
+        Advice(f"wait until {follower} has caught up before you stop another server"),
     )
 
 
-def _in_transit(backlog: Backlog, seconds: float) -> tuple[str, str]:
+def _in_transit(backlog: Backlog, seconds: float) -> tuple[Description, Advice]:
     follower, leader = server(backlog.follower), server(backlog.leader)
     sent = "" if backlog.bytes is None else f" ({size(backlog.bytes)} so far)"
     return (
-        f"{capital(follower)} is probably receiving a snapshot or its log: {leader} has been sending it one long "
-        f"message for {duration(seconds)}{sent}.",
-        f"Wait until {follower} has caught up before you stop another server. If that takes long, check the bandwidth "
-        f"from {leader} to it.",
+        Description(
+            f"{follower} is probably receiving a snapshot or its log",
+            f"{leader} has been sending it one long message for {duration(seconds)}{sent}",
+        ),
+        Advice(
+            f"wait until {follower} has caught up before you stop another server",
+            f"If that takes long, check the bandwidth from {leader} to it.",
+        ),
     )
 
 
@@ -79,27 +86,36 @@ def _rate(entries_per_second: float) -> str:
     return f"{entries_per_second:,.{0 if entries_per_second >= 10 else 1}f} entries/s"
 
 
-def _estimated(backlog: Backlog, seconds: float) -> tuple[str, str]:
+def _estimated(backlog: Backlog, seconds: float) -> tuple[Description, Advice]:
     assert backlog.bytes is not None
     follower, leader = server(backlog.follower), server(backlog.leader)
-    subject, sent = capital(follower), f"{size(backlog.bytes)} in {duration(seconds)}"
-    usual = "" if backlog.usual_bytes is None else f" Another follower was sent {size(backlog.usual_bytes)}."
-    disk = f"Check whether the disk of {follower} is full or read-only (`df`, `dmesg`)."
+    sent = f"{size(backlog.bytes)} in {duration(seconds)}"
+    usual = "" if backlog.usual_bytes is None else f"Another follower was sent {size(backlog.usual_bytes)}."
+    disk = Advice(f"check whether the disk of {follower} is full or read-only (`df`, `dmesg`)", _READ_THE_LAG)
     if backlog.evidence == "resent":
-        text = f"{subject} is not keeping up: {leader} seems to resend the same entries, {sent}.{usual}"
-        return text, f"{disk} {_READ_THE_LAG}"
+        text = Description(
+            f"{follower} is not keeping up", f"{leader} seems to resend the same entries, {sent}", context=usual
+        )
+        return text, disk
     if backlog.evidence == "snapshots":
-        text = f"{subject} is not keeping up: {leader} sent it {backlog.times} large transfers that no other follower "
-        text += f"needed, probably snapshots ({sent})."
-        return text, f"Check the log and the disk of {follower}. {_READ_THE_LAG}"
+        text = Description(
+            f"{follower} is not keeping up",
+            f"{leader} sent it {backlog.times} large transfers that no other follower needed, "
+            f"probably snapshots ({sent})",
+        )
+        return text, Advice(f"check the log and the disk of {follower}", _READ_THE_LAG)
     if backlog.evidence == "surplus":
-        text = f"{subject} is not keeping up, or is still catching up: {leader} sent it {sent}.{usual}"
-        return text, f"{disk} {_READ_THE_LAG}"
+        text = Description(
+            f"{follower} is not keeping up, or is still catching up", f"{leader} sent it {sent}", context=usual
+        )
+        return text, disk
     rate = f"{size(round(backlog.bytes / seconds))}/s"
     return (
-        f"{subject} is catching up over a saturated connection: {leader} has been sending to it without a pause for "
-        f"{duration(seconds)}, at {rate}.{usual} {_catch_up_outlook(backlog)}",
-        f"Check the bandwidth from {leader} to {follower}, and the disk of {follower}. {_READ_THE_LAG}",
+        Description(
+            f"{follower} is catching up over a saturated connection",
+            f"{leader} has been sending to it without a pause for {duration(seconds)}, at {rate}",
+        ).followed_by(usual, _catch_up_outlook(backlog)),
+        Advice(f"check the bandwidth from {leader} to {follower}, and the disk of {follower}", _READ_THE_LAG),
     )
 
 

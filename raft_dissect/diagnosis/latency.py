@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.state.backlogs import worked_off_backlog
 from raft_dissect.cluster.state.writes import stalls_commits
-from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.words import capital, seconds_between, server, servers
+from raft_dissect.diagnosis.findings import Advice, Description, Finding
+from raft_dissect.diagnosis.words import seconds_between, server, servers
 from raft_dissect.util.percentiles import Spread, median
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import duration
@@ -163,30 +163,43 @@ def _slow_commits(runs: Sequence[SlowStores], facts: ClusterFacts) -> Finding:
     ended = min((run.last for run in runs if run.is_over), default=None)
     times = ", ".join(f"{server(run.follower)}: {duration(run.mean_seconds)}" for run in runs)
     first = max(run.first for run in runs)
-    return Finding(
+    return Finding.of(
         severity="problem",
         kind="slow_disks",
-        text=f"Followers {'were' if ended else 'are'} slow to persist entries ({times}). "
-        f"{min(run.writes for run in runs):,} writes in {duration(seconds_between(first, ended or runs[0].last))} took "
-        f"{'at least ' * facts.estimated}that long on average.",
-        advice=f"Check the disks of {servers(names)} with `iostat -x`, and the hosts' CPU load.",
+        description=Description(
+            f"followers {'were' if ended else 'are'} slow to persist entries ({times})",
+            context=f"{min(run.writes for run in runs):,} writes in "
+            f"{duration(seconds_between(first, ended or runs[0].last))} took {'at least ' * facts.estimated}that "
+            "long on average.",
+        ),
+        advice=Advice(f"check the disks of {servers(names)} with `iostat -x`, and the hosts' CPU load"),
         servers=names,
         evidence=(first,),
         ended=ended,
     )
 
 
+def _check_follower(name: ServerName, *, is_disk: bool) -> tuple[str, Advice]:
+    """Return what a slow follower is slow to do, and the advice. Without `is_disk`, the network is a suspect too."""
+    if is_disk:
+        return "persist", Advice(
+            f"check the disk of {server(name)} with `iostat -x`", "If the disk is fast, check the CPU load."
+        )
+    return "acknowledge", Advice(f"check the disk, CPU load and network of {server(name)}", _NO_ROUND_TRIPS)
+
+
 def _slow_run(run: SlowStores, facts: ClusterFacts) -> Finding:
     name = server(run.follower)
-    action, advice = "persist", f"Check the disk of {name} with `iostat -x`. If the disk is fast, check the CPU load."
-    if not facts.sees_tcp:
-        action, advice = "acknowledge", f"Check the disk, CPU load and network of {name}. {_NO_ROUND_TRIPS}"
-    return Finding(
+    action, advice = _check_follower(run.follower, is_disk=facts.sees_tcp)
+    return Finding.of(
         severity="warning",
         kind="slow_follower",
-        text=f"{capital(name)} {'was' if run.is_over else 'is'} slow to {action} entries: {run.writes:,} writes in "
-        f"{duration(seconds_between(run.first, run.last))} took {duration(run.mean_seconds)} on average. Commits wait "
-        "for it unless faster servers form a quorum.",
+        description=Description(
+            f"{name} {'was' if run.is_over else 'is'} slow to {action} entries",
+            f"{run.writes:,} writes in {duration(seconds_between(run.first, run.last))} took "
+            f"{duration(run.mean_seconds)} on average",
+            context="Commits wait for it unless faster servers form a quorum.",
+        ),
         advice=advice,
         servers=(run.follower, run.leader),
         evidence=(run.first,),
@@ -310,12 +323,15 @@ def _slow_leader_disk(
         return None
     is_slow = least.p50 - first.seconds >= (_SLOW_SECONDS if is_always_slow else _VERY_SLOW_SECONDS)
     leader = server(first.pair.leader)
-    return Finding(
+    return Finding.of(
         _severity(is_slow, measured),
         "slow_leader_disk",
-        f"The leader ({leader}) is slow to persist entries. {_write_latency(first, least, measured)}, although "
-        f"followers acknowledge them after {duration(first.seconds)}.",
-        f"Check the disk of {leader} with `iostat -x`. If the disk is fast, check the host's CPU load.",
+        Description(
+            f"the leader ({leader}) is slow to persist entries",
+            context=f"{_write_latency(first, least, measured)}, although followers acknowledge them after "
+            f"{duration(first.seconds)}.",
+        ),
+        Advice(f"check the disk of {leader} with `iostat -x`", "If the disk is fast, check the host's CPU load."),
         (first.pair.leader,),
         (first.pair.place,),
     )
@@ -325,13 +341,18 @@ def _slow_disks(awaited: Sequence[_Follower], least: Spread, measured: float | N
     first = awaited[0]
     names = (*(follower.name for follower in awaited), first.pair.leader)
     times = ", ".join(f"{server(follower.name)}: {duration(follower.own)}" for follower in awaited)
-    action, advice = "persist", f"Check the disks of {servers(names)} with `iostat -x`, and the hosts' CPU load."
+    action, advice = "persist", Advice(f"check the disks of {servers(names)} with `iostat -x`, and the hosts' CPU load")
     if first.round_trip is None and not first.is_always_slow:
-        action, advice = "acknowledge", f"Check the disks, CPU load and network of {servers(names)}. {_NO_ROUND_TRIPS}"
-    return Finding(
+        action, advice = (
+            "acknowledge",
+            Advice(f"check the disks, CPU load and network of {servers(names)}", _NO_ROUND_TRIPS),
+        )
+    return Finding.of(
         _severity(first.is_slow, measured),
         "slow_disks",
-        f"Followers are slow to {action} entries ({times}). {_write_latency(first, least, measured)}.",
+        Description(
+            f"followers are slow to {action} entries ({times})", context=f"{_write_latency(first, least, measured)}."
+        ),
         advice,
         names,
         (first.pair.place,),
@@ -339,12 +360,14 @@ def _slow_disks(awaited: Sequence[_Follower], least: Spread, measured: float | N
 
 
 def _distant_servers(first: _Follower) -> Finding:
-    return Finding(
+    return Finding.of(
         "note",
         "distant_servers",
-        f"Round-trip time from {server(first.pair.leader)} to its peers is {duration(first.network.min)}, which adds "
-        "to every write.",
-        "No action is needed if the servers are that far apart. Faster disks will not help.",
+        Description(
+            f"round-trip time from {server(first.pair.leader)} to its peers is {duration(first.network.min)}, "
+            "which adds to every write"
+        ),
+        Advice("no action is needed if the servers are that far apart", "Faster disks will not help."),
         (first.pair.leader, first.name),
         (first.pair.place,),
     )
@@ -364,17 +387,19 @@ def _slow_followers(followers: Sequence[_Follower]) -> Iterator[Finding]:
 
 def _slow_follower(follower: _Follower, comparison: str) -> Finding:
     pair, name, round_trip = follower.pair, server(follower.name), follower.network.min
-    action, advice = "persist", f"Check the disk of {name} with `iostat -x`. If the disk is fast, check the CPU load."
+    action, advice = _check_follower(follower.name, is_disk=follower.round_trip is not None or follower.is_always_slow)
     if round_trip > follower.own:
         action = "acknowledge"
-        advice = f"Check the network between {server(pair.leader)} and {name} (round-trip time {duration(round_trip)})."
-    elif follower.round_trip is None and not follower.is_always_slow:
-        action, advice = "acknowledge", f"Check the disk, CPU load and network of {name}. {_NO_ROUND_TRIPS}"
-    return Finding(
+        advice = Advice(
+            f"check the network between {server(pair.leader)} and {name} (round-trip time {duration(round_trip)})"
+        )
+    return Finding.of(
         "warning" if follower.is_slow or round_trip >= _SLOW_SECONDS else "note",
         "slow_follower",
-        f"{capital(name)} takes {duration(follower.seconds)} to {action} entries ({comparison}). Writes do not wait "
-        "for it as long as the faster servers form a quorum.",
+        Description(
+            f"{name} takes {duration(follower.seconds)} to {action} entries ({comparison})",
+            context="Writes do not wait for it as long as the faster servers form a quorum.",
+        ),
         advice,
         (pair.follower, pair.leader),
         (pair.place,),

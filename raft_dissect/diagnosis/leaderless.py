@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.quorum import quorum, shortages
-from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
+from raft_dissect.diagnosis.blocked import NETWORK_BETWEEN
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.peers import describe
 from raft_dissect.diagnosis.words import (
-    NETWORK_BETWEEN,
     SAFE_RESTART,
     bring_back,
     capital,
@@ -19,6 +19,7 @@ from raft_dissect.diagnosis.words import (
     server,
     servers,
 )
+from raft_dissect.util.references import reference
 from raft_dissect.util.units import counted, duration
 from raft_dissect.values import Place
 from raft_dissect.wire import table
@@ -48,54 +49,57 @@ _LEADER_ENDS = {
     "unknown": "stopped sending heartbeats",
 }
 ADVICE = {
-    "connection_lost": "Check what ended the old leader's connections: a crash, its host, or the network.",
-    "heartbeats_absent": "Check the old leader's load and disk, and the network between it and its followers.",
-    "step_down": "Check the old leader's network links: a leader steps down when a quorum does not respond.",
-    "transfer": "Check the log of the server that should have taken over.",
-    "start": "Check that a majority of the voters is running and reachable.",
-    "unknown": "Check the old leader's log for this time.",
+    "connection_lost": Advice("check what ended the old leader's connections: a crash, its host, or the network"),
+    "heartbeats_absent": Advice("check the old leader's load and disk, and the network between it and its followers"),
+    "step_down": Advice("check the old leader's network links: a leader steps down when a quorum does not respond"),
+    "transfer": Advice("check the log of the server that should have taken over"),
+    "start": Advice("check that a majority of the voters is running and reachable"),
+    "unknown": Advice("check the old leader's log for this time"),
 }
 _EVEN = {
-    2: " With a third voter the cluster would tolerate one failure.",
-    4: " Four voters tolerate only one failure, the same as three.",
+    2: "With a third voter the cluster would tolerate one failure.",
+    4: "Four voters tolerate only one failure, the same as three.",
 }
 """Remarks for clusters with an even number of voters, keyed by that number."""
-_LEADER_ABSENCES: dict[AbsenceKind, tuple[str, str]] = {
+_LEADER_ABSENCES: dict[AbsenceKind, tuple[str, Advice]] = {
     "down": (
         "{leader} went down",
-        "Check the log of {leader} to see whether it crashed or was stopped.",
+        Advice("check the log of {leader} to see whether it crashed or was stopped"),
     ),
     "gone": (
         "{leader} was unreachable{time}, and sent no TCP ACKs",
-        "Check the host of {leader}, its link and its switch. A paused VM has the same symptoms.",
+        Advice("check the host of {leader}, its link and its switch", "A paused VM has the same symptoms."),
     ),
     "cut_off": (
         "{leader} was cut off from its followers{time}",
-        "Check the network and the firewalls between {leader} and the others.",
+        Advice("check the network and the firewalls between {leader} and the others"),
     ),
     "hung": (
         "the process of {leader} hung{time}, while its host kept sending TCP ACKs",
-        "Check what blocked {leader}: its disk, its memory, a paused container, or a long SQL statement (in cowsql, "
-        "and in dqlite before v1.18.3).",
+        Advice(
+            "check what blocked {leader}: its disk, its memory, a paused container, or a long SQL statement "
+            "(in cowsql, and in dqlite before v1.18.3)"
+        ),
     ),
     "unresponsive": (
         "{leader} was unresponsive{time}",
-        "Check the process of {leader}, and the network to it.",
+        Advice("check the process of {leader}, and the network to it"),
     ),
 }
-_ENCRYPTED_STALL = (
-    "Check what blocked {leader}: its disk, its memory, a paused container, or a long SQL statement (in cowsql, and in "
-    "dqlite before v1.18.3). To look for long statements, run `sudo raft-dissect live --process auto --clients` on the "
-    "leader."
+_ENCRYPTED_STALL = Advice(
+    "check what blocked {leader}: its disk, its memory, a paused container, or a long SQL statement "
+    "(in cowsql, and in dqlite before v1.18.3)",
+    "To look for long statements, run `sudo raft-dissect live --process auto --clients` on the leader.",
 )
 
 
 class Cause(NamedTuple):
     """The cause of a period without a leader."""
 
-    text: str
-    advice: str
+    detail: str
+    advice: Advice
     servers: tuple[ServerName, ...] = ()
+    context: str = ""
 
 
 def times_without_a_leader(facts: ClusterFacts) -> Iterator[Finding]:
@@ -121,7 +125,7 @@ def _single(facts: ClusterFacts, interval: Leaderless) -> Finding:
     before, after = around(facts, interval)
     why = explain(facts, interval)
     leaders = (leadership.leader for leadership in (before, after) if leadership is not None)
-    return Finding(
+    return Finding.of(
         "problem" if interval.seconds >= _LONG_SECONDS or after is None else "warning",
         "no_leader",
         without_leader(facts, interval),
@@ -142,11 +146,14 @@ def _merged(facts: ClusterFacts, times: Sequence[Leaderless]) -> Finding:
     )
     candidates = (election.candidate for election in between(facts.elections, first, last))
     is_large = sum(seconds) >= _LARGE_SHARE * seconds_between(first, last)
-    return Finding(
+    return Finding.of(
         "problem" if is_large or max(seconds) >= _LONG_SECONDS else "warning",
         "no_leader",
-        f"No leader {len(times):,} times in {duration(seconds_between(first, last))} (total {duration(sum(seconds))}, "
-        f"longest {duration(max(seconds))}): the leader {ends}.",
+        Description(
+            f"no leader {len(times):,} times in {duration(seconds_between(first, last))} (total "
+            f"{duration(sum(seconds))}, longest {duration(max(seconds))})",
+            f"the leader {ends}",
+        ),
         ADVICE[causes[0][0]],
         tuple(dict.fromkeys((*(leadership.leader for leadership in facts.leaders), *candidates))),
         tuple(period.first for period in times[:10]),
@@ -159,11 +166,14 @@ def lost_quorums(facts: ClusterFacts) -> Iterator[Finding]:
     found = [(short, ended) for short in shortages(facts) if (ended := short.ended) and _stalled(facts, short, ended)]
     for shortage, ended in found[-MAX_SEPARATE_FINDINGS:]:
         members = shortage.members
-        yield Finding(
+        yield Finding.of(
             severity="warning",
             kind="no_quorum",
-            text=f"No quorum for {duration(seconds_between(shortage.first, ended))}: "
-            f"{describe(members.missing, is_ongoing=False)}. The leader could not commit writes.",
+            description=Description(
+                f"no quorum for {duration(seconds_between(shortage.first, ended))}",
+                describe(members.missing, is_ongoing=False),
+                context="The leader could not commit writes.",
+            ),
             advice=_advice(members, is_ongoing=False),
             servers=tuple(sorted((absence.server for absence in members.missing), key=str)),
             evidence=tuple(sorted(absence.place for absence in members.missing)),
@@ -194,13 +204,15 @@ def around(facts: ClusterFacts, interval: Leaderless) -> tuple[Leadership | None
     )
 
 
-def without_leader(facts: ClusterFacts, interval: Leaderless) -> str:
+def without_leader(facts: ClusterFacts, interval: Leaderless) -> Description:
     """Describe a period without a leader, its cause and the next leader."""
     before, after = around(facts, interval)
     still = "the last " if interval.ended_by == "capture_end" else ""
-    then = "" if after is None else f" {_next_leader(before, after)}"
+    then = "" if after is None else _next_leader(before, after)
     about = "" if after is None or after.term else "~"
-    return f"No leader for {still}{about}{duration(interval.seconds)}: {explain(facts, interval).text}.{then}"
+    why = explain(facts, interval)
+    summary = f"no leader for {still}{about}{duration(interval.seconds)}"
+    return Description(summary, why.detail, why.context).followed_by(then)
 
 
 def _next_leader(before: Leadership | None, after: Leadership) -> str:
@@ -239,29 +251,26 @@ def _no_quorum(facts: ClusterFacts, interval: Leaderless, _: Leadership | None) 
     text = describe(members.missing, is_ongoing=is_ongoing)
     advice = _advice(members, is_ongoing=is_ongoing)
     if interval.ended_by == "capture_end" and not is_ongoing:
-        advice = f"Wait for the next election, because enough voters are back. {advice}"
+        advice = Advice("wait for the next election, because enough voters are back", advice.text.template)
     if not members.all_vote and len(names) > 1:
-        return Cause(text, f"{capital(bring_back(members))}." if is_ongoing else advice, names)
+        return Cause(text, Advice(bring_back(members)) if is_ongoing else advice, names)
     if not members.lacking:
         return None
-    text += (
-        f". A quorum needs {members.needed} of the {len(members.voters)} {'voters' if members.is_known else 'servers'}"
-    )
-    if members.others:
-        text += f", and {servers(members.others)} cannot vote"
-    return Cause(text, advice, names)
+    needed = f"{members.needed} of the {len(members.voters)} {'voters' if members.is_known else 'servers'}"
+    others = f", and {servers(members.others)} cannot vote" if members.others else ""
+    return Cause(text, advice, names, f"A quorum needs {needed}{others}.")
 
 
-def _advice(members: Quorum, *, is_ongoing: bool) -> str:
+def _advice(members: Quorum, *, is_ongoing: bool) -> Advice:
     """Return the advice for a lost quorum."""
     kinds = {absence.kind for absence in members.missing}
     if kinds - {"gone"} == {"cut_off"}:
         return NETWORK_BETWEEN
     if not is_ongoing and kinds != {"down"}:
-        return "Check what these servers have in common: a host, a storage system, or a network."
+        return Advice("check what these servers have in common: a host, a storage system, or a network")
     if not is_ongoing:
-        return f"Check why several servers were missing at once. {SAFE_RESTART}"
-    return f"{capital(bring_back(members))} to restore quorum.{_EVEN.get(len(members.voters), '')}"
+        return Advice("check why several servers were missing at once", SAFE_RESTART)
+    return Advice(f"{bring_back(members)} to restore quorum", _EVEN.get(len(members.voters), ""))
 
 
 def _leader_demoted(facts: ClusterFacts, interval: Leaderless, leader: Leadership | None) -> Cause | None:
@@ -276,7 +285,7 @@ def _leader_demoted(facts: ClusterFacts, interval: Leaderless, leader: Leadershi
             what = "demoted to non-voter" if stays else "removed"
             return Cause(
                 f"the leader ({server(leader.leader)}) was {what} at index {configuration.conf_index} and stepped down",
-                "Before you demote or remove a leader, transfer its leadership to another voter.",
+                Advice("before you demote or remove a leader, transfer its leadership to another voter"),
                 (leader.leader,),
             )
     return None
@@ -296,7 +305,7 @@ def _leader_missing(facts: ClusterFacts, interval: Leaderless, leader: Leadershi
     )
     if missing is None:
         return None
-    name = f"leader {leader.leader}"
+    name = f"leader {reference(leader.leader)}"
     time = "" if missing.ended is None else f" for {duration(seconds_between(missing.begun, missing.ended))}"
     text, advice = _LEADER_ABSENCES[missing.kind]
     if missing.kind == "hung" and facts.estimated:
@@ -336,8 +345,8 @@ def _disrupted(facts: ClusterFacts, interval: Leaderless, leader: Leadership | N
         if away is not None and away.ended is not None:
             return Cause(
                 f"{server(election.candidate)} rejoined after {duration(seconds_between(away.begun, away.ended))} and "
-                f"requested votes, which disrupted leader {leader.leader}",
-                f"Check why {server(election.candidate)} was missing.{pre_vote_hint(facts)}",
+                f"requested votes, which disrupted leader {reference(leader.leader)}",
+                Advice(f"check why {server(election.candidate)} was missing", pre_vote_hint(facts)),
                 (election.candidate, leader.leader),
             )
     return None
@@ -356,7 +365,7 @@ def _symptoms(facts: ClusterFacts, interval: Leaderless, leader: Leadership | No
     rounds = [election for election in between(facts.elections, interval.first, interval.last) if not election.pre_vote]
     split = sum(election.outcome == "split" for election in rounds)
     with_split = f", {split} with a split vote" if split else ""
-    votes = f". {len(rounds)} election rounds followed{with_split}" if len(rounds) > 1 else ""
+    votes = f"{len(rounds)} election rounds followed{with_split}." if len(rounds) > 1 else ""
     if interval.cause == "start":
         text = "none was elected after the first message"
     elif leader is None:
@@ -364,7 +373,7 @@ def _symptoms(facts: ClusterFacts, interval: Leaderless, leader: Leadership | No
     else:
         of_term = f"leader of term {leader.term}" if leader.term else "the probable leader"
         text = f"{server(leader.leader)}, {of_term}, {_LEADER_ENDS[interval.cause]}"
-    return Cause(text + votes, ADVICE[interval.cause])
+    return Cause(text, ADVICE[interval.cause], context=votes)
 
 
 _CAUSES: tuple[Callable[[ClusterFacts, Leaderless, Leadership | None], Cause | None], ...] = (

@@ -7,7 +7,7 @@ from itertools import groupby
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.leadership.storms import STORM_ROUNDS, failed_rounds
-from raft_dissect.diagnosis.findings import Finding, last_unless_recurring
+from raft_dissect.diagnosis.findings import Advice, Description, Finding, last_unless_recurring
 from raft_dissect.diagnosis.leaderless import ADVICE
 from raft_dissect.diagnosis.visibility import shows_leaders
 from raft_dissect.diagnosis.words import REASONS, capital, pre_vote_hint, seconds_between, server, servers
@@ -46,12 +46,18 @@ def two_leaders(facts: ClusterFacts) -> Iterator[Finding]:
     for names, leaderships in shared.items():
         first, last = leaderships[0].term, leaderships[-1].term
         terms = f"term {first}" if first == last else f"{len(leaderships) // len(names)} terms, from {first} to {last}"
-        yield Finding(
+        yield Finding.of(
             "problem",
             "two_leaders",
-            f"Split brain: {servers(names)} each acted as leader in {terms}. Committed entries can be lost.",
-            "Compare the data of these servers. Check whether one lost its persisted term or vote, or whether two "
-            "clusters share server ids.",
+            Description(
+                "split brain",
+                f"{servers(names)} each acted as leader in {terms}",
+                context="Committed entries can be lost.",
+            ),
+            Advice(
+                "compare the data of these servers",
+                "Check whether one lost its persisted term or vote, or whether two clusters share server ids.",
+            ),
             names,
             tuple(leadership.first for leadership in leaderships[:10]),
         )
@@ -79,13 +85,17 @@ def slow_votes(facts: ClusterFacts) -> Iterator[Finding]:
     if round_trip < _SLOW_VOTE * pause:
         return
     names = tuple(last)
-    yield Finding(
+    yield Finding.of(
         "problem",
         "slow_votes",
-        f"The election timeout is too short for the network. Round-trip time between the servers is "
-        f"{duration(round_trip)}, and candidates retry after {duration(pause)} (medians). "
-        "Elections time out before the votes arrive.",
-        "Reduce the latency between the servers, or raise the election timeout if the product has a setting for it.",
+        Description(
+            "the election timeout is too short for the network",
+            context=f"Round-trip time between the servers is {duration(round_trip)}, and candidates retry after "
+            f"{duration(pause)} (medians). Elections time out before the votes arrive.",
+        ),
+        Advice(
+            "reduce the latency between the servers, or raise the election timeout if the product has a setting for it"
+        ),
         names,
         tuple(election.place for election in _votes(facts)[:10]),
     )
@@ -102,14 +112,16 @@ def election_storms(facts: ClusterFacts) -> Iterator[Finding]:
         terms = [election.term for election in storm]
         split = sum(election.outcome == "split" for election in storm)
         names = tuple(name for name, _ in Counter(election.candidate for election in storm).most_common())
-        yield Finding(
+        yield Finding.of(
             "problem",
             "election_storm",
-            f"Election storm: {len(storm)} elections failed in "
-            f"{duration(seconds_between(storm[0].place, storm[-1].place))} "
-            f"(terms {min(terms)} to {max(terms)}{f', {split} with split votes' if split else ''}). "
-            f"{capital(server(names[0]))} started {'all of them' if len(names) == 1 else 'the most'}.",
-            f"Check the network connections of {servers(names[:3])}.{pre_vote_hint(facts)}",
+            Description(
+                "election storm",
+                f"{len(storm)} elections failed in {duration(seconds_between(storm[0].place, storm[-1].place))} "
+                f"(terms {min(terms)} to {max(terms)}{f', {split} with split votes' if split else ''})",
+                context=f"{capital(server(names[0]))} started {'all of them' if len(names) == 1 else 'the most'}.",
+            ),
+            Advice(f"check the network connections of {servers(names[:3])}", pre_vote_hint(facts)),
             names,
             tuple(election.place for election in storm[:10]),
         )
@@ -126,12 +138,17 @@ def refused_candidates(facts: ClusterFacts) -> Iterator[Finding]:
             continue
         reasons = Counter(refusal.reason for election in refused for refusal in election.refused)
         reason, _ = reasons.most_common(1)[0]
-        yield Finding(
+        yield Finding.of(
             "warning",
             "vain_candidate",
-            f"{capital(server(candidate))} requested votes {len(refused)} times while another server was leader, "
-            f"and received none. Most frequent reason for refusal: {REASONS[reason]}.",
-            f"Check that the leader's heartbeats reach {server(candidate)}, and that it is still a cluster member.",
+            Description(
+                f"{server(candidate)} requested votes {len(refused)} times while another server was leader, and "
+                "received none",
+                context=f"Most frequent reason for refusal: {REASONS[reason]}.",
+            ),
+            Advice(
+                f"check that the leader's heartbeats reach {server(candidate)}, and that it is still a cluster member"
+            ),
             (candidate,),
             tuple(election.place for election in refused[:10]),
         )
@@ -168,19 +185,19 @@ def frequent_leader_changes(facts: ClusterFacts) -> Iterator[Finding]:
         if (leadership.term, leadership.leader) not in transferred
     )
     transfers = len(leaderships) - 1 - ends.total()
-    planned = f" {counted(transfers, 'change')} resulted from a leadership transfer." if transfers else ""
-    advice = "No action is needed if the transfers were planned."
+    planned = f"{counted(transfers, 'change')} resulted from a leadership transfer." if transfers else ""
+    advice = Advice("no action is needed if the transfers were planned")
     if ends.total() >= _CHANGES:
         advice = ADVICE.get(ends.most_common(1)[0][0], ADVICE["unknown"])
     often = f"{counted(len(leaderships) - 1, 'time')} in {duration(seconds)}"
     if len(names) == 1:
-        what = f"{capital(server(names[0]))} was re-elected {often}"
+        what = f"{server(names[0])} was re-elected {often}"
     else:
-        what = f"Leadership changed {often}, among {servers(names)}"
-    yield Finding(
+        what = f"leadership changed {often}, among {servers(names)}"
+    yield Finding.of(
         "warning" if ends.total() >= _CHANGES else "note",
         "restless_leadership",
-        f"{what}.{planned}",
+        Description(what, context=planned),
         advice,
         names,
         tuple(leadership.first for leadership in leaderships[1:11]),
@@ -215,14 +232,18 @@ def no_election(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
             for found in opened
         )
         if peers and is_asked and not has_session and end_ns - last.time_ns <= 2 * timing.campaign_ns:
-            yield Finding(
+            yield Finding.of(
                 severity="problem",
                 kind="no_election",
-                text=f"{capital(server(name))} has known no leader for {duration(seconds_between(first, evidence.end))}"
-                f", and no election takes place: {servers(peers)} keep{'s' * (len(peers) == 1)} looking for one too, "
-                "but no server requests votes.",
-                advice="Check with `raft-dissect disk` that the stored configuration has voters, and that they run. "
-                "Only a voter starts an election.",
+                description=Description(
+                    f"{server(name)} has known no leader for {duration(seconds_between(first, evidence.end))}, and no "
+                    "election takes place",
+                    f"{servers(peers)} keep{'s' * (len(peers) == 1)} looking for one too, but no server requests votes",
+                ),
+                advice=Advice(
+                    "check with `raft-dissect disk` that the stored configuration has voters, and that they run",
+                    "Only a voter starts an election.",
+                ),
                 servers=(name,),
                 evidence=(first, last),
             )

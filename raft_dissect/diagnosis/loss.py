@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.findings import Finding
+from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.util.units import counted
 
@@ -34,12 +34,14 @@ def packet_loss(facts: ClusterFacts) -> Iterator[Finding]:
 def _retransmissions(path: PathFact) -> Finding:
     events = [event for event in path.events if event.kind == "retransmissions"]
     percent = 100 * path.retransmissions / max(path.segments, path.retransmissions)
-    return Finding(
+    return Finding.of(
         severity="note",
         kind="retransmissions",
-        text=f"{path.retransmissions:,} of {counted(path.segments, 'segment')} from {server(path.sender)} to "
-        f"{server(path.receiver)} were retransmitted ({percent:.0f} %).",
-        advice="If writes are slow, check the interfaces of both hosts for errors and drops with `ip -s link`.",
+        description=Description(
+            f"{path.retransmissions:,} of {counted(path.segments, 'segment')} from {server(path.sender)} to "
+            f"{server(path.receiver)} were retransmitted ({percent:.0f} %)"
+        ),
+        advice=Advice("if writes are slow, check the interfaces of both hosts for errors and drops with `ip -s link`"),
         servers=(path.sender, path.receiver),
         evidence=tuple(event.place for event in events[:10]),
         ended=events[-1].last if events else path.place,
@@ -67,12 +69,14 @@ def _finding(name: ServerName, faults: Sequence[LinkFault]) -> Finding:
     else:
         where, check = f"between {servers((name, *peers))}", "the interfaces of both hosts and the path between them"
     ends = [fault.ended for fault in faults]
-    return Finding(
+    return Finding.of(
         severity="warning",
         kind="retransmissions",
-        text=f"Packet loss of about {100 * rate:.0f} % {where}: {counted(lost, 'segment')} arrived only when "
-        "retransmitted.",
-        advice=f"Check {check} for errors and drops, for example with `ip -s link`.",
+        description=Description(
+            f"packet loss of about {100 * rate:.0f} % {where}",
+            f"{counted(lost, 'segment')} arrived only when retransmitted",
+        ),
+        advice=Advice(f"check {check} for errors and drops, for example with `ip -s link`"),
         servers=(name, *peers),
         evidence=tuple(dict.fromkeys(place for fault in faults for place in (fault.place, fault.last)))[:10],
         ended=None if None in ends else max(filter(None, ends)),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.words import REASONS, SAFE_RESTART, capital, seconds_between, server, servers
 from raft_dissect.util.units import duration
 from raft_dissect.wire import table
@@ -44,11 +44,13 @@ def failed_transfers(facts: ClusterFacts) -> Iterator[Finding]:
 def _failed(transfers: Sequence[Transfer], when: str) -> Finding:
     """Return one finding for transfers that failed in the same way."""
     first = transfers[0]
-    return Finding(
+    return Finding.of(
         "warning",
         "failed_transfer",
-        f"Leadership transfer from {server(first.leader)} to {server(first.target)} failed {when}. "
-        f"{capital(server(first.target))} {_FAILED[first.outcome]}{_why(first)}.",
+        Description(
+            f"leadership transfer from {server(first.leader)} to {server(first.target)} failed {when}",
+            context=f"{capital(server(first.target))} {_FAILED[first.outcome]}{_why(first)}.",
+        ),
         _advice(first),
         (first.leader, first.target),
         tuple(transfer.place for transfer in transfers[:10]),
@@ -65,15 +67,15 @@ def _why(transfer: Transfer) -> str:
     return _TRANSFER_REASONS.get(transfer.reason or "unknown", "")
 
 
-def _advice(transfer: Transfer) -> str:
+def _advice(transfer: Transfer) -> Advice:
     target = server(transfer.target)
     if transfer.outcome == "ignored" and transfer.reason in ("log_behind", "unknown", None):
-        return f"Check the log of {target}. It must be a voter, follow the leader and have caught up."
+        return Advice(f"check the log of {target}", "It must be a voter, follow the leader and have caught up.")
     if transfer.reason == "not_a_voter":
-        return "Transfer leadership to a voter."
+        return Advice("transfer leadership to a voter")
     if transfer.reason == "connection_lost":
-        return f"Check whether {target} crashed or restarted, and the network to it."
-    return "Check the elections at that time with `raft-dissect events`, and retry the operation."
+        return Advice(f"check whether {target} crashed or restarted, and the network to it")
+    return Advice("check the elections at that time with `raft-dissect events`, and retry the operation")
 
 
 def unseen_voters(facts: ClusterFacts) -> Iterator[Finding]:
@@ -88,11 +90,11 @@ def unseen_voters(facts: ClusterFacts) -> Iterator[Finding]:
     )
     if not unseen or not seen:
         return
-    yield Finding(
+    yield Finding.of(
         "note",
         "unseen_voters",
-        f"{capital(servers(unseen))} sent nothing in this capture ({len(unseen)} of {len(voters)} voters).",
-        "A follower exchanges messages only with the leader. Capture on the leader to see every voter.",
+        Description(f"{servers(unseen)} sent nothing in this capture ({len(unseen)} of {len(voters)} voters)"),
+        Advice("a follower exchanges messages only with the leader", "Capture on the leader to see every voter."),
         unseen,
         (last.place,),
     )
@@ -109,13 +111,17 @@ def flapping_voters(facts: ClusterFacts) -> Iterator[Finding]:
                 demotions.setdefault(id_, []).append(configuration.place)
     for id_, places in sorted(demotions.items()):
         if len(places) >= _FLAPPING_DEMOTIONS:
-            yield Finding(
+            yield Finding.of(
                 "warning",
                 "unsteady_voter",
-                f"{capital(server(id_))} was demoted from voter {len(places)} times in "
-                f"{duration(seconds_between(places[0], places[-1]))}, and promoted again in between.",
-                f"Check {server(id_)} for restarts and network faults. LXD, Incus and go-dqlite demote voters that "
-                "are offline.",
+                Description(
+                    f"{server(id_)} was demoted from voter {len(places)} times in "
+                    f"{duration(seconds_between(places[0], places[-1]))}, and promoted again in between"
+                ),
+                Advice(
+                    f"check {server(id_)} for restarts and network faults",
+                    "LXD, Incus and go-dqlite demote voters that are offline.",
+                ),
                 (id_,),
                 tuple(places[:10]),
             )
@@ -124,12 +130,15 @@ def flapping_voters(facts: ClusterFacts) -> Iterator[Finding]:
 def incompatible_releases(facts: ClusterFacts) -> Iterator[Finding]:
     """Report servers whose release cannot decode the messages of another."""
     for pair in facts.incompatible:
-        yield Finding(
+        yield Finding.of(
             "problem" if pair.certain else "warning",
             "incompatible",
-            f"{capital(server(pair.reader))} {'cannot' if pair.certain else 'may not be able to'} decode "
-            f"{' and '.join(pair.messages)} from {server(pair.writer)}: their releases use different wire formats.",
-            f"Compare the releases of both servers. The older one needs an upgrade. {SAFE_RESTART}",
+            Description(
+                f"{server(pair.reader)} {'cannot' if pair.certain else 'may not be able to'} decode "
+                f"{' and '.join(pair.messages)} from {server(pair.writer)}",
+                "their releases use different wire formats",
+            ),
+            Advice("compare the releases of both servers", f"The older one needs an upgrade. {SAFE_RESTART}"),
             (pair.reader, pair.writer),
             (pair.place,),
         )

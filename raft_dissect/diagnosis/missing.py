@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.network.reach import MAX_TIMES
 from raft_dissect.cluster.state.health import Health, health
 from raft_dissect.cluster.thresholds import STARTING_NS
-from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.words import SAFE_REJOIN, capital, impact_on, seconds_between, server, servers
+from raft_dissect.diagnosis.findings import Advice, Description, Finding
+from raft_dissect.diagnosis.words import SAFE_REJOIN, impact_on, seconds_between, server, servers
 from raft_dissect.util.units import SECOND_NS, duration
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ def _has_other_finding(facts: ClusterFacts, absence: Absence) -> bool:
 def _finding(facts: ClusterFacts, found: Health, times: Sequence[Absence]) -> Finding:
     last = times[-1]
     name, longest = last.server, max(seconds_of(facts, absence) for absence in times)
-    subject, state = capital(server(name)), STATES[last.kind]
+    subject, state = server(name), STATES[last.kind]
     if last.ended is None and last.unwatched is not None:
         return _unwatched(last, last.unwatched)
     if last.ended is None:
@@ -77,10 +77,10 @@ def _finding(facts: ClusterFacts, found: Health, times: Sequence[Absence]) -> Fi
     evidence, advice = _DESCRIBED[last.kind](facts, last)
     is_stall = last.ended is not None and last.kind not in ("down", "gone") and longest < _STALL_SECONDS
     is_stall = is_stall and not any(_was_leader(facts, absence) for absence in times)
-    return Finding(
+    return Finding.of(
         severity="note" if is_stall else "warning",
         kind=_KINDS[last.kind],
-        text=f"{what}: {evidence}.{'' if last.ended else impact_on(found, name)}",
+        description=Description(what, evidence, context="" if last.ended else impact_on(found, name)),
         advice=advice,
         servers=tuple(dict.fromkeys((name, *_observers(facts, name)))),
         evidence=tuple(absence.place for absence in times[:10]),
@@ -105,12 +105,15 @@ def _may_recur(facts: ClusterFacts, times: Sequence[Absence]) -> bool:
 
 def _unwatched(absence: Absence, last: Place) -> Finding:
     name, seconds = server(absence.server), seconds_between(absence.begun, last)
-    return Finding(
+    return Finding.of(
         severity="warning",
         kind="server_down",
-        text=f"{capital(name)} was down for at least {duration(seconds)}: its host refused connections. This capture "
-        "cannot show whether it is back.",
-        advice=f"Check the log of {name}, or capture on the leader.",
+        description=Description(
+            f"{name} was down for at least {duration(seconds)}",
+            "its host refused connections",
+            context="This capture cannot show whether it is back.",
+        ),
+        advice=Advice(f"check the log of {name}, or capture on the leader"),
         servers=(absence.server,),
         evidence=(absence.place, last),
         ended=last,
@@ -141,21 +144,23 @@ def seconds_of(facts: ClusterFacts, absence: Absence) -> float:
     return seconds_between(absence.begun, absence.ended or facts.end or absence.place)
 
 
-def _down(_: ClusterFacts, absence: Absence) -> tuple[str, str]:
+def _down(_: ClusterFacts, absence: Absence) -> tuple[str, Advice]:
     name = server(absence.server)
     evidence = {
         "refused": f"its host refuse{'d' if absence.ended else 's'} connections",
         "exited": "the watched process exited",
     }.get(absence.evidence, "it closed all its connections")
     if absence.ended is not None:
-        return evidence, f"Check the log of {name} from just before it stopped."
+        return evidence, Advice(f"check the log of {name} from just before it stopped")
     return evidence, (
-        f"Check the log of {name}, and run `ss -tlnp` on its host to see whether it is listening. If it does not "
-        "start, run `sudo raft-dissect disk` there."
+        Advice(
+            f"check the log of {name}, and run `ss -tlnp` on its host to see whether it is listening",
+            "If it does not start, run `sudo raft-dissect disk` there.",
+        )
     )
 
 
-def _gone(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
+def _gone(facts: ClusterFacts, absence: Absence) -> tuple[str, Advice]:
     failures = [s for s in facts.unreached if s.receiver == absence.server and absence.overlaps(s.place, s.last)]
     observers = tuple(dict.fromkeys(failure.sender for failure in failures))
     evidence = f"its host acknowledge{'d' if absence.ended else 's'} nothing"
@@ -169,29 +174,34 @@ def _gone(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
     if router := next((failure.by for failure in failures if failure.kind == "unreachable" and failure.by), None):
         evidence += f", and {router} reports it unreachable (ICMP)"
     if absence.ended is not None:
-        return evidence, "Check its host, its link and the routes to it. A paused VM has the same symptoms."
+        return evidence, Advice("check its host, its link and the routes to it", "A paused VM has the same symptoms.")
     return evidence, (
-        "Check its host, its link and the routes to it. Remove the member only if it is permanently lost, and the "
-        "others have a quorum (`raft-dissect explain membership`)."
+        Advice(
+            "check its host, its link and the routes to it",
+            "Remove the member only if it is permanently lost, and the others have a quorum (`raft-dissect "
+            "explain membership`).",
+        )
     )
 
 
-def _hung(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
+def _hung(facts: ClusterFacts, absence: Absence) -> tuple[str, Advice]:
     name = server(absence.server)
     rejection = rejection_before(facts, absence)
     if rejection is not None and absence.ended is None:
         return (
             "its host still sends TCP ACKs, but its process stopped responding just after it rejected entries "
             f"that did not match its log (last index {rejection.last_log_index})",
-            f"Check the log of {name}: Raft shuts down when its log contradicts the leader's. If its data is from "
-            f"another cluster or predates a recovery, {SAFE_REJOIN}.",
+            Advice(
+                f"check the log of {name}: Raft shuts down when its log contradicts the leader's",
+                f"If its data is from another cluster or predates a recovery, {SAFE_REJOIN}.",
+            ),
         )
     evidence = (
         "its process did not respond, although its host kept sending TCP ACKs"
         if absence.ended
         else "its process does not respond, although its host still sends TCP ACKs"
     )
-    return evidence, f"Check whether the process of {name} is paused, swapping, or blocked on its disk."
+    return evidence, Advice(f"check whether the process of {name} is paused, swapping, or blocked on its disk")
 
 
 def rejection_before(facts: ClusterFacts, absence: Absence) -> Rejection | None:
@@ -206,35 +216,37 @@ def rejection_before(facts: ClusterFacts, absence: Absence) -> Rejection | None:
     return rejections[-1] if rejections else None
 
 
-def _not_following(_: ClusterFacts, absence: Absence) -> tuple[str, str]:
+def _not_following(_: ClusterFacts, absence: Absence) -> tuple[str, Advice]:
     return (
         "it asks for votes instead of responding, so the leader's heartbeats do not reach it",
-        f"Check the network and the firewalls between the leader and {server(absence.server)}.",
+        Advice(f"check the network and the firewalls between the leader and {server(absence.server)}"),
     )
 
 
-def _unresponsive(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
+def _unresponsive(facts: ClusterFacts, absence: Absence) -> tuple[str, Advice]:
     if absence.evidence == "campaign":
         return _not_following(facts, absence)
     evidence, name = f"it {'did' if absence.ended else 'does'} not respond", server(absence.server)
     if absence.causes == ("address_changed",):
-        return f"{evidence} at its address", f"Check the address of {name}."
+        return f"{evidence} at its address", Advice(f"check the address of {name}")
     if absence.causes == ("not_listening",):
-        return f"{evidence}, and refuses new connections", f"Run `ss -tlnp` on the host of {name}."
+        return f"{evidence}, and refuses new connections", Advice(f"run `ss -tlnp` on the host of {name}")
     if "host_gone" not in absence.causes and "link_blocked" not in absence.causes and absence.causes:
-        return f"{evidence}, although its host receives the requests", f"Check the process and the log of {name}."
+        return f"{evidence}, although its host receives the requests", Advice(
+            f"check the process and the log of {name}"
+        )
     if facts.sees_tcp:
         return (
             f"{evidence}, and the capture cannot show whether its process or the network failed",
-            f"Check the process and the host of {name}, and the routes in both directions.",
+            Advice(f"check the process and the host of {name}, and the routes in both directions"),
         )
     return (
         f"{evidence}, and without packets from an interface a hung process and a network fault look the same",
-        f"Check the process of {name} and the network to it. Add `-i IFACE` to tell them apart.",
+        Advice(f"check the process of {name} and the network to it", "Add `-i IFACE` to tell them apart."),
     )
 
 
-_DESCRIBED: dict[AbsenceKind, Callable[[ClusterFacts, Absence], tuple[str, str]]] = {
+_DESCRIBED: dict[AbsenceKind, Callable[[ClusterFacts, Absence], tuple[str, Advice]]] = {
     "down": _down,
     "gone": _gone,
     "hung": _hung,

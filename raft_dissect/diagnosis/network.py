@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import Spans
-from raft_dissect.diagnosis.findings import Finding, last_unless_recurring
+from raft_dissect.diagnosis.findings import Advice, Description, Finding, last_unless_recurring
 from raft_dissect.diagnosis.visibility import is_seen
-from raft_dissect.diagnosis.words import capital, seconds_between, server, servers
+from raft_dissect.diagnosis.words import seconds_between, server, servers
 from raft_dissect.util.units import NEVER_NS, counted, duration
 
 if TYPE_CHECKING:
@@ -43,14 +43,14 @@ def failed_connections(facts: ClusterFacts) -> Iterator[Finding]:
             continue
         outcomes = {"refused": path.refused, "unanswered": unanswered}
         how = ", ".join(f"{counted(times, 'attempt')} {outcome}" for outcome, times in outcomes.items() if times)
-        never = " No attempt succeeded." if not path.opened and not path.segments else ""
-        advice = f"Check the route and the firewalls to {server(path.receiver)}."
+        never = "No attempt succeeded." if not path.opened and not path.segments else ""
+        advice = Advice(f"check the route and the firewalls to {server(path.receiver)}")
         if path.refused >= unanswered:
-            advice = f"Check that {server(path.receiver)} is running and listening on its cluster address."
-        yield Finding(
+            advice = Advice(f"check that {server(path.receiver)} is running and listening on its cluster address")
+        yield Finding.of(
             "warning",
             "failed_connections",
-            f"{capital(server(path.sender))} could not connect to {server(path.receiver)}: {how}.{never}",
+            Description(f"{server(path.sender)} could not connect to {server(path.receiver)}", how, context=never),
             advice,
             (path.sender, path.receiver),
             _evidence(path, "refused", "unanswered"),
@@ -85,11 +85,14 @@ def _broken(
     time = duration(seconds_between(ends[0].place, ends[-1].place))
     mostly_brief = 2 * sum(end.stream in brief for end in ends) > len(ends)
     context, advice = _context(facts, names)
-    return Finding(
+    return Finding.of(
         "warning",
         "broken_connections",
-        f"Connections between {servers(names)} were closed or reset {len(ends)} times in {time}"
-        f"{', mostly right after they opened' if mostly_brief else ''}. {context}",
+        Description(
+            f"connections between {servers(names)} were closed or reset {len(ends)} times in {time}"
+            f"{', mostly right after they opened' if mostly_brief else ''}",
+            context=context,
+        ),
         advice,
         names,
         tuple(end.place for end in ends[:10]),
@@ -97,25 +100,25 @@ def _broken(
     )
 
 
-def _context(facts: ClusterFacts, names: tuple[ServerName, ...]) -> tuple[str, str]:
+def _context(facts: ClusterFacts, names: tuple[ServerName, ...]) -> tuple[str, Advice]:
     """Return a sentence on the state of two servers whose connections break, and the advice.
 
     A capture without TCP ACKs cannot show a restart as an outage.
     """
     if any(path.round_trip_seconds is not None for path in facts.paths):
-        advice = "Check the logs of both servers, and any firewall or proxy between them."
+        advice = Advice("check the logs of both servers, and any firewall or proxy between them")
         return "Both servers were up.", advice
     between = [path for path in facts.paths if path.sender in names and path.receiver in names]
     path = max(between, key=lambda path: path.unanswered)
     if path.unanswered < _MIN_FAILURES:
         return (
             "The capture does not show whether either server was down.",
-            "Check the logs of both servers for restarts.",
+            Advice("check the logs of both servers for restarts"),
         )
     receiver = server(path.receiver)
     return (
         f"In between, {server(path.sender)} could not connect to {receiver}.",
-        f"Check the log of {receiver} for a crash or a stop just before each failure.",
+        Advice(f"check the log of {receiver} for a crash or a stop just before each failure"),
     )
 
 
@@ -125,12 +128,14 @@ def stalled_receivers(facts: ClusterFacts) -> Iterator[Finding]:
         stalls = [event for event in path.events if event.shut_seconds >= _ZERO_WINDOW_SECONDS]
         if not stalls:
             continue
-        yield Finding(
+        yield Finding.of(
             "warning",
             "zero_window",
-            f"{capital(server(path.receiver))} stopped reading from {server(path.sender)} for at least "
-            f"{duration(max(event.shut_seconds for event in stalls))} (TCP zero window).",
-            f"Check whether the process of {server(path.receiver)} is blocked, for example on its disk.",
+            Description(
+                f"{server(path.receiver)} stopped reading from {server(path.sender)} for at least "
+                f"{duration(max(event.shut_seconds for event in stalls))} (TCP zero window)"
+            ),
+            Advice(f"check whether the process of {server(path.receiver)} is blocked, for example on its disk"),
             (path.receiver, path.sender),
             tuple(event.place for event in stalls[:10]),
         )
@@ -153,12 +158,15 @@ def slow_network(facts: ClusterFacts) -> Iterator[Finding]:
 
 def high_round_trip(sender: ServerName, receiver: ServerName, seconds: Spread, place: Place) -> Finding:
     """Return the finding about one slow path."""
-    return Finding(
+    return Finding.of(
         "warning",
         "slow_network",
-        f"TCP round-trip time from {server(sender)} to {server(receiver)} is high: median {duration(seconds.p50)}, "
-        f"p95 {duration(seconds.p95)}. Such delays slow down writes and can trigger elections.",
-        "Check the distance between them, the path for congestion, and both hosts for CPU load.",
+        Description(
+            f"TCP round-trip time from {server(sender)} to {server(receiver)} is high",
+            f"median {duration(seconds.p50)}, p95 {duration(seconds.p95)}",
+            context="Such delays slow down writes and can trigger elections.",
+        ),
+        Advice("check the distance between them, the path for congestion, and both hosts for CPU load"),
         (sender, receiver),
         (place,),
     )

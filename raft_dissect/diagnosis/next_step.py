@@ -32,8 +32,8 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
     direct = [finding for finding in _direct(facts, findings) if not _is_remark(finding, health)]
     if not direct:
         return _inferred_steps(facts, health, findings)
-    steps = [Step(finding.summary, finding.action) for finding in direct]
-    covered = {name for finding in direct for name in finding.servers if finding.kind != "certificate_invalid"}
+    steps = [Step(finding.summary, finding.action, is_direct=True) for finding in direct]
+    covered = {name for finding in direct for name in finding.servers if KINDS[finding.kind].subject != "certificate"}
     if health.state == "no_leader" and health.members.lacking:
         own = (step for step, finding in zip(steps, direct, strict=True) if not _shows_absence(finding, health.members))
         return *own, Step("", bring_back(health.members))
@@ -64,7 +64,7 @@ def _direct(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Finding]:
     direct = [finding for finding in findings if KINDS[finding.kind].is_direct]
     probed = [finding for finding in direct if finding.kind == "probe_failed"]
     own = [finding for finding in direct if finding not in probed]
-    explained = {finding.servers[0] for finding in own if finding.kind != "certificate_invalid"}
+    explained = {finding.servers[0] for finding in own if KINDS[finding.kind].subject != "certificate"}
     is_led = facts.end is not None and facts.acting_leader(facts.end.time_ns) is not None
     return own + [
         finding for finding in probed if finding.servers[0] not in explained | (observed if is_led else set())
@@ -77,7 +77,7 @@ def _is_remark(finding: Finding, health: Health) -> bool:
 
 def _shows_absence(finding: Finding, members: Quorum) -> bool:
     """Whether a finding says no more than that a voter must be brought back."""
-    is_plain = finding.kind in ("probe_failed", "not_running") and finding.severity == "warning"
+    is_plain = KINDS[finding.kind].subject == "absence" and finding.severity == "warning"
     return is_plain and any(absence.server == finding.servers[0] for absence in members.missing)
 
 
@@ -90,7 +90,7 @@ def _inferred_steps(facts: ClusterFacts, health: Health, findings: Sequence[Find
         if members.lacking or len(members.missing) > 1:
             return (Step("", bring_back(members)),)
         return tuple(Step(KINDS[finding.kind].headline, finding.action) for finding in lasting[:1])
-    if any(finding.kind == "peers_down" for finding in lasting):
+    if any(KINDS[finding.kind].subject == "peers" for finding in lasting):
         return (Step("", lasting[0].action),) if facts.link_faults else ()
     steps = [*_faults(facts, members, lasting, findings), *(_slow_writes(findings) if health.leader else ())]
     return tuple(dict.fromkeys(steps))

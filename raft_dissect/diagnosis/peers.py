@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.health import health
-from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.missing import STATES, seconds_of
 from raft_dissect.diagnosis.words import bring_back, capital, seconds_between, server, servers
+from raft_dissect.util.references import reference
 from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
@@ -32,15 +33,17 @@ def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
         return
     observers = _observers(facts, names)
     links = f", and the link to {servers(blocked)} is blocked" if blocked else ""
-    hedge = "" if facts.confirmed else " No Raft traffic was seen, so these hosts are only assumed to be a cluster."
-    advice = f"{capital(bring_back(found.members._replace(missing=tuple(missing))))}."
+    hedge = "" if facts.confirmed else "No Raft traffic was seen, so these hosts are only assumed to be a cluster."
+    advice = Advice(bring_back(found.members._replace(missing=tuple(missing))))
     if blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in missing):
         own = _own_side(observers)
-        advice = f"Check {own} first, then {servers(names)}. The others may have a leader that this capture cannot see."
-    yield Finding(
+        advice = Advice(
+            f"check {own} first, then {servers(names)}", "The others may have a leader that this capture cannot see."
+        )
+    yield Finding.of(
         severity="problem" if len(names + blocked) > 1 else "warning",
         kind="peers_down",
-        text=f"No leader is visible {_where(facts)}: {describe(missing)}{links}.{hedge}",
+        description=Description(f"no leader is visible {_where(facts)}", f"{describe(missing)}{links}", context=hedge),
         advice=advice,
         servers=(*observers, *names),
         evidence=tuple(sorted(absence.place for absence in missing))[:10],
@@ -101,14 +104,16 @@ def _fell_silent(leader: ServerName, gap: LeaderUnknown, evidence: Evidence) -> 
 def _lost_contact(facts: ClusterFacts, gap: LeaderUnknown, missing: Sequence[Absence]) -> Finding:
     names = tuple(dict.fromkeys(absence.server for absence in missing))
     observers = _observers(facts, names)
-    return Finding(
+    return Finding.of(
         severity="warning",
         kind="peers_down",
-        text=f"No leader was visible {_where(facts)} for {duration(seconds_between(gap.first, gap.last))}: "
-        f"{describe(list({absence.server: absence for absence in missing}.values()), is_ongoing=False)}.",
-        advice=f"Check {_own_side(observers)} first, then {servers(names)}."
+        description=Description(
+            f"no leader was visible {_where(facts)} for {duration(seconds_between(gap.first, gap.last))}",
+            describe(list({absence.server: absence for absence in missing}.values()), is_ongoing=False),
+        ),
+        advice=Advice(f"check {_own_side(observers)} first, then {servers(names)}")
         if any(absence.evidence == "isolated" for absence in missing)
-        else f"Check what {servers(names)} have in common: a host, a storage system, or a network.",
+        else Advice(f"check what {servers(names)} have in common: a host, a storage system, or a network"),
         servers=(*observers, *names),
         evidence=tuple(sorted(absence.place for absence in missing))[:10],
         ended=gap.last,
@@ -121,12 +126,15 @@ def _unanswered(facts: ClusterFacts, missing: Sequence[Absence]) -> Finding:
     observers = _observers(facts, names)
     latest = list({absence.server: absence for absence in missing}.values())
     longest = max(seconds_of(facts, absence) for absence in missing)
-    return Finding(
+    return Finding.of(
         severity="warning",
         kind="peers_down",
-        text=f"Contact with {servers(names)} {'was' if ended else 'has been'} lost for {duration(longest)}: "
-        f"{describe(latest, is_ongoing=not ended)}. No other host responded, so the fault may be on either side.",
-        advice=f"Check {_own_side(observers)} first, then {servers(names)}.",
+        description=Description(
+            f"contact with {servers(names)} {'was' if ended else 'has been'} lost for {duration(longest)}",
+            describe(latest, is_ongoing=not ended),
+            context="No other host responded, so the fault may be on either side.",
+        ),
+        advice=Advice(f"check {_own_side(observers)} first, then {servers(names)}"),
         servers=(*observers, *names),
         evidence=tuple(sorted(absence.place for absence in missing))[:10],
         ended=ended,
@@ -139,12 +147,15 @@ def _own_side(observers: Sequence[ServerName]) -> str:
 
 def _silent_leader(gap: LeaderUnknown, before: ServerName, after: ServerName) -> Finding:
     then = "It then resumed" if before == after else f"{capital(server(after))} then took over"
-    return Finding(
+    return Finding.of(
         severity="warning",
         kind="leader_silent",
-        text=f"No heartbeats from leader {before} for {duration(seconds_between(gap.first, gap.last))}: the capture "
-        f"cannot show whether the leader, the network or this host stalled. {then}.",
-        advice=f"Check the logs and the load of {server(before)} and of this host at that time.",
+        description=Description(
+            f"no heartbeats from leader {reference(before)} for {duration(seconds_between(gap.first, gap.last))}",
+            "the capture cannot show whether the leader, the network or this host stalled",
+            context=f"{then}.",
+        ),
+        advice=Advice(f"check the logs and the load of {server(before)} and of this host at that time"),
         servers=(before,),
         evidence=tuple(place for place in (gap.first, gap.last) if place.frame),
         ended=gap.last,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.findings import Finding
+from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import SAFE_RESTART, seconds_between, server
 from raft_dissect.util.units import SECOND_NS, duration
 
@@ -59,15 +59,19 @@ def _idle(route: Connections, evidence: Evidence) -> tuple[list[Place], list[Pla
 
 
 def _finding(host: str, name: ServerName, leaked: Sequence[Place], idle: Sequence[Place]) -> Finding:
-    text = f"Connections from {host} pile up at {server(name)}: {len(idle):,} are open and idle."
+    opened = ""
     if leaked:
-        text += f" {len(leaked):,} of them were opened within {duration(seconds_between(leaked[0], leaked[-1]))}."
-    return Finding(
+        opened = f"{len(leaked):,} of them were opened within {duration(seconds_between(leaked[0], leaked[-1]))}."
+    return Finding.of(
         severity="warning",
         kind="connection_pileup",
-        text=f"{text} The server accepts no connections once it runs out of file descriptors.",
-        advice=f"Find the program that holds them with `ss -tnp` on {host}. A restart releases them, but the program "
-        f"may be a member. {SAFE_RESTART}",
+        description=Description(
+            f"connections from {host} pile up at {server(name)}", f"{len(idle):,} are open and idle", opened
+        ).followed_by("The server accepts no connections once it runs out of file descriptors."),
+        advice=Advice(
+            f"find the program that holds them with `ss -tnp` on {host}",
+            f"A restart releases them, but the program may be a member. {SAFE_RESTART}",
+        ),
         servers=(name,),
         evidence=tuple(sorted(idle)[:10]),
     )

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
-from raft_dissect.diagnosis.words import SAFE_REJOIN, capital, seconds_between, server
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
+from raft_dissect.diagnosis.words import SAFE_REJOIN, seconds_between, server
 from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
@@ -55,13 +55,15 @@ def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
         state = f"took {took} to catch up"
         if catch_up.finished is None:
             state = f"has still not caught up at the end of the capture, after {took}"
-        behind = "" if catch_up.behind is None else f" It was {counted(catch_up.behind, 'entry')} behind."
-        yield Finding(
+        snapshot = " and was sent a snapshot" if catch_up.snapshot else ""
+        behind = "" if catch_up.behind is None else f"It was {counted(catch_up.behind, 'entry')} behind."
+        yield Finding.of(
             "warning" if catch_up.finished else "problem",
             "slow_catch_up",
-            f"{capital(follower)} {state}.{behind} It rejected {counted(catch_up.rejections, 'request')}"
-            f"{' and was sent a snapshot' if catch_up.snapshot else ''}.",
-            f"Compare the leader's write rate with the rate at which {follower} acknowledges entries.",
+            Description(f"{follower} {state}", context=behind).followed_by(
+                f"It rejected {counted(catch_up.rejections, 'request')}{snapshot}."
+            ),
+            Advice(f"compare the leader's write rate with the rate at which {follower} acknowledges entries"),
             (catch_up.follower, catch_up.leader),
             (catch_up.place, *((catch_up.finished,) if catch_up.finished else ())),
         )
@@ -76,13 +78,19 @@ def lost_entries(facts: ClusterFacts) -> Iterator[Finding]:
                 if catch_up.finished is None
                 else f"and recovered them after {duration(seconds_between(catch_up.place, catch_up.finished))}"
             )
-            yield Finding(
+            yield Finding.of(
                 "warning",
                 "lost_entries",
-                f"{capital(server(catch_up.follower))} came back without {counted(catch_up.lost, 'entry')} that it had "
-                f"acknowledged, {again}. If it votes before it has caught up, committed entries can be lost.",
-                f"Check whether {server(catch_up.follower)} was restored from an old backup, or whether its disk "
-                f"loses writes. Instead of restoring one member from a backup, {SAFE_REJOIN}.",
+                Description(
+                    f"{server(catch_up.follower)} came back without {counted(catch_up.lost, 'entry')} that it had "
+                    f"acknowledged, {again}",
+                    context="If it votes before it has caught up, committed entries can be lost.",
+                ),
+                Advice(
+                    f"check whether {server(catch_up.follower)} was restored from an old backup, or whether its disk "
+                    "loses writes",
+                    f"Instead of restoring one member from a backup, {SAFE_REJOIN}.",
+                ),
                 (catch_up.follower, catch_up.leader),
                 (catch_up.place,),
                 ended=catch_up.finished,
@@ -101,12 +109,14 @@ def failed_writes(facts: ClusterFacts) -> Iterator[Finding]:
         )
         stored = min((place for place in caught_up if place > last), default=None)
         later = "" if stored is None else f", and persisted them {duration(seconds_between(last, stored))} later"
-        yield Finding(
+        yield Finding.of(
             "problem" if stored is None else "warning",
             "write_failed",
-            f"{capital(server(follower))} failed to persist the entries of {counted(count, 'request')}{later}.",
-            f"Check whether the disk of {server(follower)} is full, read-only or failing (`df`, `dmesg`, its log). "
-            "A server that is shutting down causes this too.",
+            Description(f"{server(follower)} failed to persist the entries of {counted(count, 'request')}{later}"),
+            Advice(
+                f"check whether the disk of {server(follower)} is full, read-only or failing (`df`, `dmesg`, its log)",
+                "A server that is shutting down causes this too.",
+            ),
             (follower,),
             tuple(rejection.place for rejection in failed if rejection.by == follower)[:10],
             ended=stored,
@@ -120,23 +130,23 @@ def truncated_logs(facts: ClusterFacts) -> Iterator[Finding]:
         if times[truncation.follower] <= MAX_SEPARATE_FINDINGS:
             what = (
                 f"its log from index {truncation.first_index} ({counted(truncation.entries, 'known entry')}), "
-                f"because it conflicted with the leader's ({server(truncation.leader)}, term {truncation.term})."
+                f"because it conflicted with the leader's ({server(truncation.leader)}, term {truncation.term})"
             )
             yield _truncated(what, [truncation])
     for follower in (name for name, count in times.items() if count > MAX_SEPARATE_FINDINGS):
         truncations = [truncation for truncation in facts.truncations if truncation.follower == follower]
         entries = sum(truncation.entries for truncation in truncations)
-        what = f"its log {len(truncations):,} times ({entries:,} known entries), because of conflicts with leaders."
+        what = f"its log {len(truncations):,} times ({entries:,} known entries), because of conflicts with leaders"
         yield _truncated(what, truncations)
 
 
 def _truncated(what: str, truncations: Sequence[Truncation]) -> Finding:
     follower = truncations[0].follower
-    return Finding(
+    return Finding.of(
         "note",
         "log_truncated",
-        f"{capital(server(follower))} truncated {what}",
-        "No action is needed: Raft overwrites uncommitted entries after a change of leader.",
+        Description(f"{server(follower)} truncated {what}"),
+        Advice("no action is needed: Raft overwrites uncommitted entries after a change of leader"),
         (follower, *dict.fromkeys(truncation.leader for truncation in truncations)),
         tuple(truncation.place for truncation in truncations[:10]),
     )

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import Spans
 from raft_dissect.cluster.state.down import unwatched_exit
-from raft_dissect.diagnosis.findings import Finding
+from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.missing import RESTART_SECONDS, how_often, seconds_of
-from raft_dissect.diagnosis.words import capital, seconds_between, server
+from raft_dissect.diagnosis.words import seconds_between, server
 from raft_dissect.util.percentiles import median
 from raft_dissect.util.units import SECOND_NS, duration
 
@@ -83,12 +83,15 @@ def _loop(facts: ClusterFacts, name: ServerName, outages: Sequence[Absence]) -> 
     uptime = median(sorted(_uptime(*pair) for pair in pairwise(outages)))
     last = outages[-1].ended
     is_over = last is not None and seconds_between(last, facts.end or last) > max(3 * uptime, 2 * RESTART_SECONDS)
-    return Finding(
+    return Finding.of(
         severity="problem",
         kind="restart_loop",
-        text=f"{capital(server(name))} {'was' if is_over else 'is'} in a restart loop: {len(starts)} restarts in "
-        f"{duration(seconds_between(starts[0], starts[-1]))}, about {duration(uptime)} of uptime each.",
-        advice=f"Check the disk of {server(name)}, and its log from just before each exit.",
+        description=Description(
+            f"{server(name)} {'was' if is_over else 'is'} in a restart loop",
+            f"{len(starts)} restarts in {duration(seconds_between(starts[0], starts[-1]))}, about "
+            f"{duration(uptime)} of uptime each",
+        ),
+        advice=Advice(f"check the disk of {server(name)}, and its log from just before each exit"),
         servers=(name,),
         evidence=(outages[0].place, *starts[:9]),
         ended=last if is_over else None,
@@ -112,12 +115,15 @@ def unwatched_exits(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding
     for known in facts.servers:
         place = unwatched_exit(facts, known.name, evidence)
         if place is not None:
-            yield Finding(
+            yield Finding.of(
                 severity="note",
                 kind="server_down",
-                text=f"{capital(server(known.name))} stopped: it closed all its connections. This capture cannot show "
-                "whether it is back.",
-                advice="Capture on the leader to see every server.",
+                description=Description(
+                    f"{server(known.name)} stopped",
+                    "it closed all its connections",
+                    context="This capture cannot show whether it is back.",
+                ),
+                advice=Advice("capture on the leader to see every server"),
                 servers=(known.name,),
                 evidence=(place,),
                 ended=place,
@@ -140,19 +146,21 @@ def _short_outages(facts: ClusterFacts, name: ServerName, times: Sequence[Absenc
     if len(times) > 1:
         often, longest = f" {how_often(facts, times)}", f"up to {longest}"
     if was_restarted:
-        text = f"{capital(server(name))} restarted{often} (down for {longest})."
-        advice = "No action is needed if this was planned."
+        text = Description(f"{server(name)} restarted{often} (down for {longest})")
+        advice = Advice("no action is needed if this was planned")
     else:
-        text = f"{capital(server(name))} lost all its connections{often}, and reconnected after {longest}."
-        advice = (
-            f"Check the log of {server(name)} for a restart. If there was none, look for a firewall or a proxy that "
-            "closes its connections."
+        text = Description(f"{server(name)} lost all its connections{often}, and reconnected after {longest}")
+        advice = Advice(
+            f"check the log of {server(name)} for a restart",
+            "If there was none, look for a firewall or a proxy that closes its connections.",
         )
     kind = "server_restarted" if was_restarted else "connections_lost"
     places = tuple(absence.place for absence in times[:10])
     seconds = max(_unseen_election(facts, absence) for absence in times) if was_restarted else 0.0
     if seconds >= facts.timing.hung_ns / SECOND_NS:
-        text += f" It was the leader, and the capture shows no other leader for {duration(seconds)}."
-        advice = f"Check the log of {server(name)} to see whether it crashed or was stopped."
-        return Finding("warning", kind, text, advice, (name,), places, ended=times[-1].ended)
-    return Finding("note", kind, text, advice, (name,), places, ended=times[-1].ended)
+        text = text._replace(
+            context=f"It was the leader, and the capture shows no other leader for {duration(seconds)}."
+        )
+        advice = Advice(f"check the log of {server(name)} to see whether it crashed or was stopped")
+        return Finding.of("warning", kind, text, advice, (name,), places, ended=times[-1].ended)
+    return Finding.of("note", kind, text, advice, (name,), places, ended=times[-1].ended)

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.campaigns import is_ignored
-from raft_dissect.diagnosis.findings import Finding
+from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.network import HIGH_MEDIAN_RTT_SECONDS, MIN_RTT_SAMPLES, high_round_trip
-from raft_dissect.diagnosis.words import capital, seconds_between, server
+from raft_dissect.diagnosis.words import seconds_between, server
 from raft_dissect.util.units import SECOND_NS, duration
 from raft_dissect.values import Place
 
@@ -73,15 +73,20 @@ def stalling_followers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
             continue
         if evidence.sees_tcp:
             cause = "although its host kept sending TCP ACKs"
-            advice = f"Check the CPU load, the CPU limits, swapping and the disk of {server(name)}."
+            advice = Advice(f"check the CPU load, the CPU limits, swapping and the disk of {server(name)}")
         else:
             cause = "and without packets from an interface its process and the network look the same"
-            advice = f"Check the CPU load of {server(name)} and the network to it. Add `-i IFACE` to tell them apart."
-        yield Finding(
+            advice = Advice(
+                f"check the CPU load of {server(name)} and the network to it", "Add `-i IFACE` to tell them apart."
+            )
+        yield Finding.of(
             severity="warning",
             kind="server_stalls",
-            text=f"{capital(server(name))} keeps stalling: {len(stalls)} times in {duration(span)} it did not respond "
-            f"for up to {duration(max(seconds))}, {cause}.",
+            description=Description(
+                f"{server(name)} keeps stalling",
+                f"{len(stalls)} times in {duration(span)} it did not respond for up to {duration(max(seconds))}, "
+                f"{cause}",
+            ),
             advice=advice,
             servers=(name,),
             evidence=tuple(last for _, last in stalls[:10]),
@@ -126,14 +131,19 @@ def ignored_candidates(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
         rounds = [asked for asked in requests if is_ignored(name, leader.leader, asked, facts, evidence)]
         if len(rounds) < _MIN_CAMPAIGNS:
             continue
-        yield Finding(
+        yield Finding.of(
             severity="warning",
             kind="former_member",
-            text=f"{capital(server(name))} seems unaware that it is no longer a voter: it requested votes "
-            f"{len(rounds)} times in {duration(seconds_between(rounds[0], rounds[-1]))}, and the leader "
-            f"({server(leader.leader)}) responded but sent it no heartbeats.",
-            advice=f"Check the member list. If {server(name)} is a spare, no action is needed. If it was removed, "
-            "stop it and keep its data (`raft-dissect explain membership`).",
+            description=Description(
+                f"{server(name)} seems unaware that it is no longer a voter",
+                f"it requested votes {len(rounds)} times in {duration(seconds_between(rounds[0], rounds[-1]))}, "
+                f"and the leader ({server(leader.leader)}) responded but sent it no heartbeats",
+            ),
+            advice=Advice(
+                "check the member list",
+                f"If {server(name)} is a spare, no action is needed. If it was removed, stop it and keep its data "
+                "(`raft-dissect explain membership`).",
+            ),
             servers=(name,),
             evidence=tuple(rounds[:10]),
         )

@@ -6,8 +6,8 @@ from collections import Counter
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.findings import Finding, last_unless_recurring
-from raft_dissect.diagnosis.words import SAFE_RESTART, capital, seconds_between, server
+from raft_dissect.diagnosis.findings import Advice, Description, Finding, last_unless_recurring
+from raft_dissect.diagnosis.words import SAFE_RESTART, seconds_between, server
 from raft_dissect.util.percentiles import median
 from raft_dissect.util.units import counted, duration, size
 from raft_dissect.wire import table
@@ -68,10 +68,13 @@ def repeated_snapshots(facts: ClusterFacts) -> Iterator[Finding]:
         else:
             what, advice = (_describe_needless if is_needless else _describe_duplicates)(snapshots[0])
         total = size(sum(snapshot.bytes or 0 for snapshot in snapshots))
-        yield Finding(
+        yield Finding.of(
             "warning" if is_retried else "note",
             "repeated_snapshots",
-            f"{what}. Snapshots sent: {len(snapshots)} ({total}), installed: {sum(map(_is_installed, snapshots))}.",
+            Description(
+                what,
+                context=f"Snapshots sent: {len(snapshots)} ({total}), installed: {sum(map(_is_installed, snapshots))}.",
+            ),
             advice,
             (follower, leader),
             tuple(snapshot.started for snapshot in snapshots[:10]),
@@ -79,25 +82,27 @@ def repeated_snapshots(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
-def _describe_duplicates(snapshot: Snapshot) -> tuple[str, str]:
+def _describe_duplicates(snapshot: Snapshot) -> tuple[str, Advice]:
     """Return the text and the advice for duplicates that were sent in one burst."""
     return (
-        f"{capital(server(snapshot.leader))} sent duplicates of a snapshot to {server(snapshot.follower)}",
-        "No action is needed: this known defect only wastes bandwidth when a follower returns. Run "
-        "`raft-dissect audit` for details.",
+        f"{server(snapshot.leader)} sent duplicates of a snapshot to {server(snapshot.follower)}",
+        Advice(
+            "no action is needed: this known defect only wastes bandwidth when a follower returns",
+            "Run `raft-dissect audit` for details.",
+        ),
     )
 
 
-def _describe_needless(snapshot: Snapshot) -> tuple[str, str]:
+def _describe_needless(snapshot: Snapshot) -> tuple[str, Advice]:
     """Return the text and the advice for snapshots whose entries the follower already had."""
     leader = server(snapshot.leader)
     return (
-        f"{capital(leader)} repeatedly sent snapshots that {server(snapshot.follower)} did not need",
-        f"Check the log and the disk of {leader}. A full disk on the leader can cause this.",
+        f"{leader} repeatedly sent snapshots that {server(snapshot.follower)} did not need",
+        Advice(f"check the log and the disk of {leader}", "A full disk on the leader can cause this."),
     )
 
 
-def _describe_retries(facts: ClusterFacts, snapshots: Sequence[Snapshot]) -> tuple[str, str]:
+def _describe_retries(facts: ClusterFacts, snapshots: Sequence[Snapshot]) -> tuple[str, Advice]:
     """Return the text and the advice for snapshots that were sent one after the other."""
     leader, follower = snapshots[0].leader, snapshots[0].follower
     took = [
@@ -116,14 +121,18 @@ def _describe_retries(facts: ClusterFacts, snapshots: Sequence[Snapshot]) -> tup
         slow = f"did not acknowledge a snapshot within {duration(waited)}" if waited > _SLOW_SECONDS else ""
     if slow:
         return (
-            f"{capital(server(follower))} {slow}, but the leader ({server(leader)}) resends it after {duration(pause)}",
-            f"Check the disk of {server(follower)}, or shrink the database. Only an application that uses C-Raft "
-            "directly can raise the leader's timeout.",
+            f"{server(follower)} {slow}, but the leader ({server(leader)}) resends it after {duration(pause)}",
+            Advice(
+                f"check the disk of {server(follower)}, or shrink the database",
+                "Only an application that uses C-Raft directly can raise the leader's timeout.",
+            ),
         )
     return (
-        f"{capital(server(leader))} repeatedly sent snapshots to {server(follower)}",
-        f"Check the log and the disk of {server(follower)}. If it falls behind again while it installs a snapshot, "
-        "reduce the write load.",
+        f"{server(leader)} repeatedly sent snapshots to {server(follower)}",
+        Advice(
+            f"check the log and the disk of {server(follower)}",
+            "If it falls behind again while it installs a snapshot, reduce the write load.",
+        ),
     )
 
 
@@ -150,12 +159,14 @@ def failed_snapshots(facts: ClusterFacts) -> Iterator[Finding]:
             continue
         outcomes = Counter(snapshot.outcome for snapshot in failed)
         how = ", ".join(f"{times} {words[outcome]}" for outcome, times in outcomes.items())
-        yield Finding(
+        yield Finding.of(
             "warning",
             "failed_snapshots",
-            f"{len(failed)} of {counted(len(sent), 'snapshot')} from {server(leader)} to {server(follower)} failed "
-            f"({how}).",
-            f"Check the log of {server(follower)} and its connection to {server(leader)} at that time.",
+            Description(
+                f"{len(failed)} of {counted(len(sent), 'snapshot')} from {server(leader)} to {server(follower)} "
+                f"failed ({how})"
+            ),
+            Advice(f"check the log of {server(follower)} and its connection to {server(leader)} at that time"),
             (follower, leader),
             tuple(snapshot.started for snapshot in failed[:10]),
         )
@@ -173,13 +184,18 @@ def snapshots_too_large(facts: ClusterFacts) -> Iterator[Finding]:
             continue
         if not _may_limit_size(releases.get(follower, "")):
             continue
-        yield Finding(
+        yield Finding.of(
             "problem",
             "snapshot_too_large",
-            f"A snapshot of {size(cut[-1].bytes or 0)} to {server(follower)} was interrupted, and may be too large to "
-            f"install. Builds of dqlite after v1.17.3 and v1.18.6 accept at most {size(table.MAX_RAFT_PAYLOAD)}.",
-            f"Check whether {server(follower)} runs such a build. If it does, shrink the database, or give it a build "
-            f"with dqlite v1.18.6. {SAFE_RESTART}",
+            Description(
+                f"a snapshot of {size(cut[-1].bytes or 0)} to {server(follower)} was interrupted, and may be too "
+                "large to install",
+                context=f"Builds of dqlite after v1.17.3 and v1.18.6 accept at most {size(table.MAX_RAFT_PAYLOAD)}.",
+            ),
+            Advice(
+                f"check whether {server(follower)} runs such a build",
+                f"If it does, shrink the database, or give it a build with dqlite v1.18.6. {SAFE_RESTART}",
+            ),
             (follower, leader),
             tuple(snapshot.started for snapshot in cut[:10]),
         )

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.words import capital, servers
+from raft_dissect.diagnosis.findings import Advice, Description, Finding
+from raft_dissect.diagnosis.words import servers
 from raft_dissect.observed.client_activity import QUIET_NS
 from raft_dissect.util.units import counted
 from raft_dissect.wire.errors import MalformedError
@@ -44,14 +44,18 @@ def pending_upgrades(facts: ClusterFacts, evidence: Evidence) -> Iterator[Findin
     is_schema = any(member.schema < newest[0] for member in behind)
     (old, old_names), (new, new_names) = _described(facts, evidence, behind), _described(facts, evidence, upgraded)
     impact = "Upgraded members" if is_schema else "Upgraded members of LXD, and of Incus before 6.0.2 and 6.4,"
-    yield Finding(
+    yield Finding.of(
         severity="warning",
         kind="upgrade_pending",
-        text=f"{capital(old)} {'has' if len(behind) == 1 else 'have'} "
-        f"{'an older database schema' if is_schema else 'fewer API extensions'} than {new}. {impact} serve no "
-        "requests until all members have the same version.",
-        advice=f"Follow `raft-dissect explain upgrades` to upgrade {old}. Make a backup first, and restart one member "
-        "at a time, so that the others keep a quorum.",
+        description=Description(
+            f"{old} {'has' if len(behind) == 1 else 'have'} "
+            f"{'an older database schema' if is_schema else 'fewer API extensions'} than {new}",
+            context=f"{impact} serve no requests until all members have the same version.",
+        ),
+        advice=Advice(
+            f"follow `raft-dissect explain upgrades` to upgrade {old}",
+            "Make a backup first, and restart one member at a time, so that the others keep a quorum.",
+        ),
         servers=(*old_names, *new_names) or tuple(server.name for server in facts.servers[:1]),
         evidence=(place,),
         ended=place if evidence.end.time_ns - place.time_ns > 4 * QUIET_NS else None,

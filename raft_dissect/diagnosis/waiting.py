@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.thresholds import STALE_NS, TOGETHER_NS, WRITING_NS
 from raft_dissect.diagnosis.clients import quoted
-from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.words import listed, seconds_between, server
 from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.util.units import SECOND_NS, counted, duration
@@ -32,14 +32,15 @@ _HUNG_STALE_NS = 30 * SECOND_NS
 """A hung server may still respond, so its clients are given more time before they count as stale."""
 _MAX_LISTED = 3
 _ALWAYS_QUICK = frozenset(("BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"))
-_SPEED_UP = (
-    "Add an index for this statement or split it, or report it to the application's developers. cowsql, and dqlite "
-    "before v1.18.3, send no heartbeats while they execute a statement."
+_SPEED_UP = Advice(
+    "add an index for this statement or split it, or report it to the application's developers",
+    "cowsql, and dqlite before v1.18.3, send no heartbeats while they execute a statement.",
 )
-_CHECK_RELEASE = (
-    "Check the leader's dqlite version, which the capture does not show. Before v1.18.3, a statement stops the "
-    "heartbeats, so add an index for this one or split it. Later releases execute statements on worker threads, so "
-    "check the leader's disk and memory instead."
+_CHECK_RELEASE = Advice(
+    "check the leader's dqlite version, which the capture does not show",
+    "Before v1.18.3, a statement stops the heartbeats, so add an index for this one or split it. "
+    "Later releases execute statements on worker threads, so check the leader's disk and memory "
+    "instead.",
 )
 
 
@@ -151,11 +152,14 @@ def _blocked(
     request, likely = wait.request, "" if is_running and is_release_known else "probably "
     took = duration(seconds_between(request.place, ended or end))
     blocked = f"{likely}blocked" if ended else f"has {likely}been blocking"
-    return Finding(
+    return Finding.of(
         severity="problem",
         kind="blocking_statement",
-        text=f"A statement from client {request.stream.source} {blocked} the leader ({server(name)}) for {took}, so "
-        f"that it sent no heartbeats: {quoted(request.body)}.",
+        description=Description(
+            f"a statement from client {request.stream.source} {blocked} the leader ({server(name)}) for {took}, "
+            "so that it sent no heartbeats",
+            quoted(request.body),
+        ),
         advice=_SPEED_UP if is_release_known else _CHECK_RELEASE,
         servers=(name,),
         evidence=tuple(place for place in (request.place, wait.answered) if place is not None),
@@ -253,15 +257,20 @@ def _stale(name: ServerName, stale: Sequence[_Waiting], leader: Leadership, end:
     clients = listed([*(str(waiting.client) for waiting in stale[:_MAX_LISTED]), *more])
     is_single, is_read = len(stale) == 1, any(waiting.is_read for waiting in stale)
     verb = ("waits" if is_single else "wait") if is_read else f"{'seems' if is_single else 'seem'} to wait"
+    idle = "" if is_written else ", and nothing is being written"
     hosts = listed(sorted({waiting.client.host for waiting in stale})[:MAX_SEPARATE_FINDINGS])
-    return Finding(
+    return Finding.of(
         severity="warning" if is_written else "problem",
         kind="stale_clients",
-        text=f"{'Client' if is_single else 'Clients'} {clients} still {verb} for the former leader ({server(name)}), "
-        f"after at least {duration(seconds_between(stale[0].asked, end))} without a response. The leader is now "
-        f"{server(leader.leader)}{'' if is_written else ', and nothing is being written'}.",
-        advice=f"On {hosts}, close the connections to {server(name)} (`raft-dissect explain clients`). Do "
-        "not restart a client that is also a voter: with a server missing, that can lose quorum.",
+        description=Description(
+            f"{'client' if is_single else 'clients'} {clients} still {verb} for the former leader "
+            f"({server(name)}), after at least {duration(seconds_between(stale[0].asked, end))} without a response",
+            context=f"The leader is now {server(leader.leader)}{idle}.",
+        ),
+        advice=Advice(
+            f"on {hosts}, close the connections to {server(name)} (`raft-dissect explain clients`)",
+            "Do not restart a client that is also a voter: with a server missing, that can lose quorum.",
+        ),
         servers=(name,),
         evidence=tuple(waiting.asked for waiting in stale[:MAX_SEPARATE_FINDINGS]),
     )

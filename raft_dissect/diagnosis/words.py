@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.health import health
+from raft_dissect.util.references import reference
 from raft_dissect.util.units import counted
 
 if TYPE_CHECKING:
@@ -27,11 +28,6 @@ REASONS: dict[RefusalReason, str] = {
     "write_failed": "the write failed",
     "unknown": "unknown reason",
 }
-NETWORK_BETWEEN = "Check the network between them: switches, routes, VPN and firewalls."
-"""Advice for servers that cannot reach each other."""
-
-# `health` prints only the first sentence of a finding's advice. That sentence must be safe to follow by itself, so a
-# step that can lose data or quorum comes later, together with its precondition.
 SAFE_RESTART = "Restart a member only while the cluster can tolerate its failure (`raft-dissect explain maintenance`)."
 """Follows advice that may lead to a restart. In LXD, Incus and MicroK8s, the process of a client is often a voter."""
 SAFE_REJOIN = (
@@ -42,13 +38,13 @@ FULL_SIZED_PING = "`ping -M do -s SIZE HOST`, where SIZE is the interface's MTU 
 
 
 def server(name: ServerName) -> str:
-    """Name one server: "server 3"."""
-    return f"server {name}"
+    """Refer to one server in a template: "server 3"."""
+    return f"server {reference(name)}"
 
 
 def servers(names: Sequence[ServerName], last: str = "and") -> str:
-    """Name one or more servers: "servers 1, 2 and 3", or with `last="or"`, "server 1 or 2"."""
-    return f"server{'s' * (len(names) > 1 and last == 'and')} {listed(names, last)}"
+    """Refer to one or more servers: "servers 1, 2 and 3", or with `last="or"`, "server 1 or 2"."""
+    return f"server{'s' * (len(names) > 1 and last == 'and')} {listed([*map(reference, names)], last)}"
 
 
 def listed(names: Sequence[ServerName], last: str = "and") -> str:
@@ -68,7 +64,7 @@ def seconds_between(first: Place, last: Place) -> float:
 
 
 def quorum_impact(facts: ClusterFacts, name: ServerName) -> str:
-    """Return a sentence, with a leading space, on how a missing server affects the quorum; empty if that is unknown."""
+    """Return a sentence on how a missing server affects the quorum; empty if that is unknown."""
     return impact_on(health(facts), name)
 
 
@@ -76,20 +72,20 @@ def impact_on(found: Health, name: ServerName) -> str:
     """Like `quorum_impact`, for a caller that describes many servers and computes the cluster's health once."""
     members = found.members
     if name in members.others:
-        return " It is not a voter, so the quorum is not affected."
+        return "It is not a voter, so the quorum is not affected."
     if found.leader is None or members.may_fail is None or members.lacking:
         return ""
     if members.may_fail:
-        return f" The cluster can tolerate {counted(members.may_fail, 'more failure')}."
-    return " One more failure loses quorum."
+        return f"The cluster can tolerate {counted(members.may_fail, 'more failure')}."
+    return "One more failure loses quorum."
 
 
 def pre_vote_hint(facts: ClusterFacts) -> str:
-    """Return a sentence, with a leading space, that recommends pre-vote; empty if it is in use, as always in dqlite."""
+    """Return a sentence that recommends pre-vote; empty if it is in use, as always in dqlite."""
     is_dqlite = any(known.family == "dqlite" for known in facts.servers)
     if is_dqlite or any(election.pre_vote for election in facts.elections):
         return ""
-    return " If the application uses C-Raft directly, enable pre-vote to protect the leader from rejoining servers."
+    return "If the application uses C-Raft directly, enable pre-vote to protect the leader from rejoining servers."
 
 
 def bring_back(members: Quorum) -> str:

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.clients import quoted
-from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Finding
-from raft_dissect.diagnosis.words import capital, listed, seconds_between, server, servers
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
+from raft_dissect.diagnosis.words import listed, seconds_between, server, servers
 from raft_dissect.observed.client_activity import QUIET_NS, may_be_equal
 from raft_dissect.util.units import counted, duration
 
@@ -23,16 +23,22 @@ _MIN_FAILURES = 3
 _NOTABLE_HOLD_NS = 100_000_000
 """A lock held for this long is reported as a note, even if it caused only one statement to fail."""
 _MAX_CANDIDATES = 3
-_DISK = "Check the disk of {0} with `df -h` and `dmesg`, and the size of the database."
-_CORRUPT = (
-    "Check the log of {0}. Before any repair, back up the data directory of every member. Never restore a backup on "
-    "one member alone, because the logs then diverge (`raft-dissect explain membership`)."
+_DISK = Advice("check the disk of {names} with `df -h` and `dmesg`, and the size of the database")
+_CORRUPT = Advice(
+    "check the log of {names}",
+    "Before any repair, back up the data directory of every member. Never restore a backup on one "
+    "member alone, because the logs then diverge (`raft-dissect explain membership`).",
 )
 _ADVICE = {
-    7: "Check the free memory of {0}, and the size of the database, which dqlite keeps in memory by default.",
-    8: "Check whether the file system of {0} is mounted read-only, and whether the client has set `PRAGMA query_only`.",
+    7: Advice(
+        "check the free memory of {names}, and the size of the database, which dqlite keeps in memory by default"
+    ),
+    8: Advice(
+        "check whether the file system of {names} is mounted read-only, and whether the client has set "
+        "`PRAGMA query_only`"
+    ),
     11: _CORRUPT,
-    13: "Check the free space on {0} with `df -h`, and the database's `PRAGMA max_page_count`.",
+    13: Advice("check the free space on {names} with `df -h`, and the database's `PRAGMA max_page_count`"),
     26: _CORRUPT,
 }
 """Advice, keyed by SQLite's primary result code."""
@@ -81,10 +87,12 @@ def _held_lock(
     who, advice = (
         _unseen_holder(evidence, name, run) if holder is None else _seen_holder(holder, latest, is_ongoing=is_ongoing)
     )
-    return Finding(
+    return Finding.of(
         severity="problem" if is_ongoing else "warning",
         kind="locked_database",
-        text=f"The write lock on {server(name)} {'has been' if is_ongoing else 'was'} held {time}: {failed}. {who}",
+        description=Description(
+            f"the write lock on {server(name)} {'has been' if is_ongoing else 'was'} held {time}", failed, context=who
+        ),
         advice=advice,
         servers=(name,),
         evidence=(run.first, latest.place),
@@ -92,29 +100,29 @@ def _held_lock(
     )
 
 
-def _seen_holder(holder: Request, refusal: Refusal | None, *, is_ongoing: bool) -> tuple[str, str]:
+def _seen_holder(holder: Request, refusal: Refusal | None, *, is_ongoing: bool) -> tuple[str, Advice]:
     likely = "" if refusal is not None and refusal.is_same_database else "likely "
     client = holder.stream.source
     who = f"The {likely}holder is client {client}, whose transaction took the lock with {quoted(holder.body)}."
-    return who, _end_holder(str(client)) if is_ongoing else "Keep write transactions short."
+    return who, _end_holder(str(client)) if is_ongoing else Advice("keep write transactions short")
 
 
-def _end_holder(client: str) -> str:
-    return (
-        f"Find the process of client {client} with `ss -tnp` on its host, and end its transaction. Closing its "
-        "connection rolls the transaction back, and needs no restart (`raft-dissect explain locks`)."
+def _end_holder(client: str) -> Advice:
+    return Advice(
+        f"find the process of client {client} with `ss -tnp` on its host, and end its transaction",
+        "Closing its connection rolls the transaction back, and needs no restart (`raft-dissect explain locks`).",
     )
 
 
-def _unseen_holder(evidence: Evidence, name: ServerName, run: FailureRun) -> tuple[str, str]:
+def _unseen_holder(evidence: Evidence, name: ServerName, run: FailureRun) -> tuple[str, Advice]:
     """Describe the likely holder of a lock taken before the capture: a connection that has been idle since."""
     idle = [str(client) for client in evidence.idle_clients(name, run.latest.place)]
     if len(idle) == 1:
         who = f"The likely holder is client {idle[0]}, which has been connected and idle since before the capture."
         return who, _end_holder(idle[0])
-    advice = (
-        f"List the clients of {server(name)} with `ss -tnp`, and find the one with an open transaction. Closing its "
-        "connection rolls the transaction back, and needs no restart (`raft-dissect explain locks`)."
+    advice = Advice(
+        f"list the clients of {server(name)} with `ss -tnp`, and find the one with an open transaction",
+        "Closing its connection rolls the transaction back, and needs no restart (`raft-dissect explain locks`).",
     )
     if not idle:
         return "The capture does not show the holder.", advice
@@ -140,12 +148,15 @@ def _queued_writers(
         is_last_writer = clients.written.last_ns <= holder.place.time_ns
         if queued and not session.is_waiting and is_last_writer and not _is_deposed(facts, name, holder.place):
             who, advice = _seen_holder(holder, None, is_ongoing=True)
-            yield Finding(
+            yield Finding.of(
                 severity="problem",
                 kind="locked_database",
-                text=f"The write lock on {server(name)} has been held for "
-                f"{duration(seconds_between(holder.place, evidence.end))}, with {counted(len(queued), 'statement')} "
-                f"waiting for it. {who}",
+                description=Description(
+                    f"the write lock on {server(name)} has been held for "
+                    f"{duration(seconds_between(holder.place, evidence.end))}, with "
+                    f"{counted(len(queued), 'statement')} waiting for it",
+                    context=who,
+                ),
                 advice=advice,
                 servers=(name,),
                 evidence=(min(request.place for request in queued),),
@@ -161,12 +172,17 @@ def _contention(name: ServerName, clients: ServerActivity) -> Iterator[Finding]:
     if refusal.holder is not None:
         client = f"{'' if refusal.is_same_database else 'probably '}by client {refusal.holder.stream.source}"
         who = f"The longest hold was {duration(refusal.held_ns / 1e9)}, {client}."
-    yield Finding(
+    yield Finding.of(
         severity="note",
         kind="locked_database",
-        text=f"{capital(counted(times, 'statement'))} found the database locked on {server(name)}, such as "
-        f"{quoted(refusal.request.body)} from client {refusal.request.stream.source}. {who}",
-        advice="No action is needed if the clients retry. `raft-dissect sql --top` shows who held the lock most often.",
+        description=Description(
+            f"{counted(times, 'statement')} found the database locked on {server(name)}, such as "
+            f"{quoted(refusal.request.body)} from client {refusal.request.stream.source}",
+            context=who,
+        ),
+        advice=Advice(
+            "no action is needed if the clients retry", "`raft-dissect sql --top` shows who held the lock most often."
+        ),
         servers=(name,),
         evidence=(refusal.request.place,),
         ended=last,
@@ -220,23 +236,23 @@ def _failing(facts: ClusterFacts, evidence: Evidence, episode: Sequence[tuple[Fa
     # Successes elsewhere, or between the failures, do not show that the fault is over: only a pause does.
     pause_ns = WRITING_NS if evidence.writes.first_from(latest.place.time_ns + 1) else QUIET_NS
     ended = recovered or (latest.place if evidence.end.time_ns - latest.place.time_ns > pause_ns else None)
-    text = (
-        f'Writes {"kept" if ended else "keep"} failing on {servers(names)} with "{failure_of(latest).text}": '
+    text = Description(
+        f'writes {"kept" if ended else "keep"} failing on {servers(names)} with "{failure_of(latest).text}"',
         f"{counted(times, 'failure')} in {duration(seconds_between(first, latest.place))}"
-        f"{f', while {succeeded:,} succeeded' if succeeded else ''}. "
-        f"The latest was {quoted(latest.request.body)} from client {latest.request.stream.source}."
+        f"{f', while {succeeded:,} succeeded' if succeeded else ''}",
+        context=f"The latest was {quoted(latest.request.body)} from client {latest.request.stream.source}.",
     )
-    advice = _ADVICE.get(latest.code & 0xFF, _DISK).format(servers(names))
+    advice = _ADVICE.get(latest.code & 0xFF, _DISK).format(names=servers(names))
     leader = facts.acting_leader(latest.place.time_ns)
     if is_misdirected and leader is not None:
-        advice = (
-            f"Point client {latest.request.stream.source} at the leader ({server(leader.leader)}). Closing its "
-            "connection makes it reconnect, and needs no restart (`raft-dissect explain clients`)."
+        advice = Advice(
+            f"point client {latest.request.stream.source} at the leader ({server(leader.leader)})",
+            "Closing its connection makes it reconnect, and needs no restart (`raft-dissect explain clients`).",
         )
-    return Finding(
+    return Finding.of(
         severity="warning" if succeeded or is_misdirected else "problem",
         kind="writes_failing",
-        text=text,
+        description=text,
         advice=advice,
         servers=names,
         evidence=(first, latest.place),

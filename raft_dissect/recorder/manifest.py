@@ -122,7 +122,7 @@ def _has_type(value: object, hint: Any) -> bool:
 def finding_record(finding: Finding, time_ns: int | None, names: ServerNames) -> FindingRecord:
     """Describe a finding. Its text names the servers as the report does, while `servers` holds their ids or hosts."""
     time = None if time_ns is None else time_text(time_ns)
-    servers, text = [str(server) for server in finding.servers], names.shortened(finding.text)
+    servers, text = [str(server) for server in finding.servers], names.named(finding.text)
     return FindingRecord(kind=finding.kind, severity=finding.severity, text=text, servers=servers, time=time)
 
 

@@ -10,11 +10,11 @@ from raft_dissect.report.text.status import ESTIMATED, catching_up, members_up
 from raft_dissect.report.text.terminal import Style, table
 from raft_dissect.results.model import SCHEMA
 from raft_dissect.util.escape import visible
+from raft_dissect.util.references import joined, reference
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import ServerName
     from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.report.fact_records import Record
@@ -34,7 +34,7 @@ def worst(conditions: Sequence[Condition]) -> HealthState:
 def health_lines(conditions: Sequence[Condition], clock: Clock, names: ServerNames) -> Iterator[str]:
     """Yield one line per cluster."""
     for number, condition in enumerate(conditions, start=1):
-        line = names.shortened(_line(condition, clock), _servers(condition))
+        line = names.named(_line(condition, clock))
         yield visible(f"cluster {number}: {line}" if len(conditions) > 1 else line)
 
 
@@ -42,12 +42,8 @@ def verdict(condition: Condition, names: ServerNames) -> str:
     """Return the state and the recommended action, without the leader and counts; empty for a healthy cluster."""
     if condition.state == "healthy":
         return ""
-    details = "; ".join(filter(None, (condition.reason, condition.next_step)))
-    return visible(names.shortened(f"{condition.state.replace('_', ' ')}: {details}", _servers(condition)))
-
-
-def _servers(condition: Condition) -> tuple[ServerName, ...]:
-    return tuple(row.server for row in condition.table)
+    details = names.named(joined("; ", (condition.reason, condition.next_step)))
+    return visible(f"{condition.state.replace('_', ' ')}: {details}")
 
 
 def member_rows(condition: Condition, names: ServerNames) -> list[list[str | None]]:
@@ -69,13 +65,14 @@ def member_table(condition: Condition, names: ServerNames, style: Style, width: 
 
 
 def _line(condition: Condition, clock: Clock) -> str:
+    """Return the template of a cluster's line."""
     estimate = ESTIMATED if condition.estimated else ""
     if condition.local is not None or condition.statement:
-        details = "; ".join(filter(None, (condition.statement, condition.next_step)))
+        details = joined("; ", (condition.statement, condition.next_step)).template
         return f"{condition.state.replace('_', ' ')}: {details}{estimate}"
     if condition.state == "unknown":
         remarks = (*catching_up(condition), *condition.remarks)
-        return "; ".join((f"unknown: {condition.reason}", *remarks, f"{condition.next_step}{estimate}"))
+        return f"unknown: {joined('; ', (condition.reason, *remarks, condition.next_step)).template}{estimate}"
     since = "" if condition.since is None else f"since {clock.time(condition.since.time_ns, 0)}"
     members = condition.members
     parts = [members_up(members, leads=condition.leader is not None)] if members and members.voters else []
@@ -84,11 +81,11 @@ def _line(condition: Condition, clock: Clock) -> str:
     else:
         details = ", ".join(filter(None, ("" if condition.term is None else f"term {condition.term}", since)))
         role = "is probably leader" if condition.estimated else "is leader"
-        head = f"{condition.state}: server {condition.leader} {role}{details and f' ({details})'}; "
+        head = f"{condition.state}: server {reference(condition.leader)} {role}{details and f' ({details})'}; "
     if condition.next_step is not None:
         parts.append(condition.next_step)
     parts += (*catching_up(condition), *condition.remarks)
-    return head + "; ".join(parts) + estimate
+    return head + joined("; ", parts).template + estimate
 
 
 def health_record(conditions: Sequence[Condition], clock: Clock, names: ServerNames | None = None) -> Record:

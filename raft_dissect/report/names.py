@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.util.addresses import is_loopback, is_place, split
+from raft_dissect.util.references import render
 from raft_dissect.values.members import member_names
 
 if TYPE_CHECKING:
@@ -17,19 +17,10 @@ if TYPE_CHECKING:
 
 _LONG_ID = 6
 """Ids with at least this many digits are not used as names."""
-_UNMISTAKABLE_ID = 13
-"""The length from which an id is recognized anywhere in a text, because no index, term or count is as long."""
 _SUFFIX = 4
 """The number of trailing digits used to abbreviate a long id."""
 _MAX_LENGTH = 21
 """Maximum length of a host or address that is used as a name. Any IPv4 address with its port fits."""
-_MENTION = re.compile(
-    r"\b(?:servers?|leader|follower|candidate) (?!\(?server)[^ ,]+(?:(?:,| and| or) (?!server|leader)[^ ,]+)*"
-    rf"|\b\d{{{_UNMISTAKABLE_ID},}}\b",
-    re.IGNORECASE,
-)
-_TOKEN = re.compile(r"[\w.:\[\]-]*\w\]?")
-"""An id, host or address, without the punctuation that follows it."""
 
 
 class ServerNames:
@@ -89,20 +80,13 @@ class ServerNames:
             self._cache[name] = self._given_name(name) or self._listed.get(str(name)) or self._default_name(name)
         return self._cache[name]
 
-    def shortened(self, sentence: str, servers: Iterable[ServerName] | None = None) -> str:
-        """Replace the ids and hosts of `servers` with their names. By default, all known servers are replaced.
+    def named(self, text: str) -> str:
+        """Return a `Text` or a template (see `util/references.py`) with the names of the servers that it refers to."""
+        return render(text, self.short)
 
-        A short id or a host is replaced only after "server", "servers", "leader", "follower" or "candidate".
-        """
-        names = {str(server): self.short(server) for server in (self._addresses if servers is None else servers)}
-
-        def replace(token: re.Match[str]) -> str:
-            is_learned_id = (
-                len(token[0]) >= _UNMISTAKABLE_ID and token[0].isdecimal() and int(token[0]) in self._addresses
-            )
-            return self.short(int(token[0])) if is_learned_id else names.get(token[0], token[0])
-
-        return _MENTION.sub(lambda mention: _TOKEN.sub(replace, mention[0]), sentence)
+    def known(self) -> dict[str, str]:
+        """Map the id or host of each server whose address is known to its name."""
+        return {str(server): self.short(server) for server in self._addresses}
 
     def _given_name(self, name: ServerName) -> str | None:
         if not self._given:

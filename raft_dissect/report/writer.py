@@ -37,8 +37,8 @@ class Writer:
         ordered = sorted(names, key=lambda name: (isinstance(name, str), name))
         return ", ".join(map(self.server, ordered)) or self.nothing
 
-    def shortened(self, sentence: str, names: Iterable[ServerName]) -> str:
-        return self._names.shortened(sentence, names)
+    def named(self, text: str) -> str:
+        return self._names.named(text)
 
     def time(self, place: Place | int | None, digits: int = 3) -> str:
         """Format the time of day of a packet, or of nanoseconds since the epoch."""

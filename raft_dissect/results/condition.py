@@ -14,6 +14,7 @@ from raft_dissect.diagnosis.next_step import capture_at, next_steps, remarks
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.results.members import MemberState, member_states, slow_store_seconds
 from raft_dissect.util.addresses import split
+from raft_dissect.util.references import Text, joined
 from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
@@ -112,11 +113,21 @@ def condition(
     is_led = found.leader is not None and found.members is not None and not found.members.lacking
     has_quorum = False if found.state == "no_leader" else is_led or None
     others = () if found.members is None else found.members.others
-    return found._replace(
+    return rendered(found)._replace(
         absences=tuple(absence for absence in absences.values() if absence.server != found.leader),
         findings=lasting,
         writes_succeed=_writes_succeed(facts, lasting, has_quorum=has_quorum),
         catching_up=tuple(backlog.follower for backlog in facts.backlogs if backlog.follower in others),
+    )
+
+
+def rendered(found: Condition) -> Condition:
+    """Render the templates in a condition, so that its texts show ids and hosts, and keep their references."""
+    return found._replace(
+        reason=found.reason and Text(found.reason),
+        next_step=found.next_step and Text(found.next_step),
+        faults=tuple(map(Text, found.faults)),
+        statement=Text(found.statement),
     )
 
 
@@ -203,12 +214,12 @@ def _without_promotions(known: Condition, members: Quorum) -> Condition:
 
 
 def _joined(steps: Sequence[Step]) -> str | None:
-    return "; ".join(step.text for step in steps) or None
+    return joined("; ", (step.text for step in steps)) or None
 
 
 def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], steps: Sequence[Step]) -> tuple[str, str]:
-    if steps and any(KINDS[finding.kind].is_direct and finding.summary == steps[0].fault for finding in findings):
-        return steps[0]
+    if steps and steps[0].is_direct:
+        return steps[0].fault, steps[0].action
     for view in facts.hosts:
         if view.server is not None and view.is_spare:
             return (
@@ -217,7 +228,8 @@ def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], ste
             )
     isolated = next((finding for finding in findings if KINDS[finding.kind].isolates and is_ongoing(finding)), None)
     if isolated is not None:
-        return isolated.statement if isolated.kind == "peers_down" else isolated.summary, isolated.action
+        detail = isolated.detail if KINDS[isolated.kind].subject == "peers" else ""
+        return joined(": ", (isolated.summary, detail)), isolated.action
     return _LEADER_UNKNOWN[facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"]
 
 

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.words import server
-from raft_dissect.results.condition import Condition
+from raft_dissect.results.condition import Condition, rendered
 from raft_dissect.results.members import slow_store_seconds
+from raft_dissect.util.references import joined
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -34,7 +35,7 @@ def local_condition(report: Report, conditions: Sequence[Condition]) -> Conditio
         if view.server is not None
     ]
     if len({view.facts.own for _, view, _ in views}) == 1:
-        return _judged(*max(views, key=lambda each: each[2].leader is not None))
+        return rendered(_judged(*max(views, key=lambda each: each[2].leader is not None)))
     if views:
         return Condition("unknown", None, reason="the capture is from several members", next_step="pass one file")
     reason = "the local member could not be identified"
@@ -54,7 +55,7 @@ def _judged(facts: ClusterFacts, view: HostView, cluster: Condition) -> Conditio
     if state == "healthy" and steps:
         state = "degraded"
     if state in ("healthy", "degraded") or steps:
-        step = "; ".join(step.text for step in steps) or None
+        step: str | None = joined("; ", (step.text for step in steps)) or None
     else:
         step = _advice(view, cluster, state)
     is_said = view.is_stopped or view.is_paused  # by the finding

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import pickle
 import shutil
 import subprocess
 
@@ -11,12 +12,15 @@ import pytest
 
 from raft_dissect.cluster.facts import Absence, ClusterFacts, Leaderless, Leadership, LeaderUnknown, Rejection
 from raft_dissect.diagnosis.findings import SEVERITIES, Effect, Finding
+from raft_dissect.diagnosis.words import servers
 from raft_dissect.report import CaptureFacts, Report
+from raft_dissect.report.audit.words import renamed
 from raft_dissect.report.names import ServerNames
 from raft_dissect.report.text.as_text import report_text
 from raft_dissect.report.text.terminal import Style, can_write_blocks, cut, shortened, table, wrapped
 from raft_dissect.report.times import Clock
 from raft_dissect.util.percentiles import Spread
+from raft_dissect.util.references import Text, reference
 from raft_dissect.values import Place
 from tests.support.build.facts import (
     CAPTURE,
@@ -169,10 +173,9 @@ def test_servers_are_named_by_user_name_id_or_host() -> None:
     names = ServerNames({"1": "db-1", "10.0.0.3": "db-3"})
     names.learn([(long, ["10.0.0.2:9000"]), (1, ["10.0.0.1:9000"]), (3, ["10.0.0.3:9000"]), (4, ["10.0.0.4:9000"])])
     assert [names.short(item) for item in (long, 1, 3, 4)] == ["10.0.0.2", "db-1", "db-3", "4"]
-    described = f"Server {long} lost 3 of 4 votes in 1 s; servers 1, 3 and 4 led on."
-    assert names.shortened(described, (long, 1, 3, 4)) == (
-        "Server 10.0.0.2 lost 3 of 4 votes in 1 s; servers db-1, db-3 and 4 led on."
-    )
+    described = Text(f"Server {reference(long)} lost 3 of 4 votes in 1 s; {servers((1, 3, 4))} led on.")
+    assert described == f"Server {long} lost 3 of 4 votes in 1 s; servers 1, 3 and 4 led on."
+    assert names.named(described) == ("Server 10.0.0.2 lost 3 of 4 votes in 1 s; servers db-1, db-3 and 4 led on.")
 
 
 def test_servers_on_one_host_are_named_by_address() -> None:
@@ -193,9 +196,14 @@ def test_two_ids_at_one_address_keep_the_host_in_their_names() -> None:
     assert (names.short(old), names.short(new)) == ("10.0.0.1~6238", "10.0.0.1~5376")
 
 
-def test_a_long_id_is_replaced_anywhere_in_a_sentence() -> None:
+def test_a_long_id_is_replaced_anywhere_in_a_message_of_the_audit() -> None:
     names = ServerNames().learn([(3297041220608546238, ["10.0.0.1:9000"])])
-    assert names.shortened("The voters are 2 and 3297041220608546238.") == "The voters are 2 and 10.0.0.1."
+    assert renamed("The voters are 2 and 3297041220608546238.", names) == "The voters are 2 and 10.0.0.1."
+
+
+def test_a_reference_survives_pickling_and_a_stray_marker_does_no_harm() -> None:
+    text = pickle.loads(pickle.dumps(Text(f"`SELECT \ufdd0` failed on server {reference(1)}")))
+    assert ServerNames({"1": "db-1"}).named(text) == "`SELECT ` failed on server db-1"
 
 
 def test_many_findings_are_counted() -> None:
@@ -510,4 +518,4 @@ def test_a_time_outside_the_capture_is_reported() -> None:
 
 def test_a_server_in_parentheses_after_the_word_leader_gets_its_name() -> None:
     names = ServerNames({"7": "alpha"})
-    assert names.shortened("capture on the leader (server 7)", [7]) == "capture on the leader (server alpha)"
+    assert names.named(f"capture on the leader (server {reference(7)})") == "capture on the leader (server alpha)"

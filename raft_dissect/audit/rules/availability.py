@@ -12,12 +12,12 @@ from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.timers import TIMEOUT_NOTE
 from raft_dissect.audit.rule import Rule
-from raft_dissect.audit.words import id_of, servers_by_id
+from raft_dissect.audit.words import id_of, server, servers, servers_by_id
 from raft_dissect.cluster.leadership.storms import AUDIT_ROUNDS, STORM_TIMEOUTS, failed_rounds
 from raft_dissect.cluster.state.visibility import ends_of_all
 from raft_dissect.diagnosis.leaderless import without_leader
 from raft_dissect.diagnosis.visibility import shows_leaders
-from raft_dissect.diagnosis.words import REASONS, seconds_between, server, servers
+from raft_dissect.diagnosis.words import REASONS, seconds_between
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import counted, duration
 from raft_dissect.values.steady import STEADY_FIELDS
@@ -174,7 +174,7 @@ class AvailabilityRules(Group):
         self.judge.find(
             LEADER,
             place,
-            without_leader(facts, interval),
+            without_leader(facts, interval).text,
             Subject(id_of(before.leader) if before else None, None, before.term if before else None),
             evidence=(interval.first,),
             about=interval.first,

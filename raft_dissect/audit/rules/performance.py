@@ -12,9 +12,9 @@ from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.timers import TIMEOUT_NOTE
 from raft_dissect.audit.rule import Rule
-from raft_dissect.audit.words import id_of
+from raft_dissect.audit.words import id_of, server
 from raft_dissect.diagnosis.replication import is_silent
-from raft_dissect.diagnosis.words import capital, seconds_between, server
+from raft_dissect.diagnosis.words import capital, seconds_between
 from raft_dissect.util.units import SECOND_NS, counted, duration, size
 from raft_dissect.values.steady import STEADY_FIELDS
 

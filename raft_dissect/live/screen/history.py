@@ -99,10 +99,7 @@ class History:
             self.recent.all(),
             condition=condition,
             verdict="" if condition is None else verdict(condition, self._names),
-            findings=tuple(
-                (finding.severity, visible(self._names.shortened(finding.text, finding.servers)))
-                for finding in findings
-            ),
+            findings=tuple((finding.severity, visible(self._names.named(finding.text))) for finding in findings),
             estimated=estimated,
         )
 

@@ -12,7 +12,7 @@ from raft_dissect.live.screen.history import Histories, History, Rate
 from raft_dissect.live.screen.picture import Ends, EventLine, IncomingMessage, Picture, SampledMessage
 from raft_dissect.live.screen.sampling import Sampler
 from raft_dissect.live.view import View
-from raft_dissect.report.audit.words import inactionable_defect, level
+from raft_dissect.report.audit.words import inactionable_defect, level, renamed
 from raft_dissect.report.events.text import EventText, severity
 from raft_dissect.report.names import ServerNames
 from raft_dissect.report.text.terminal import SEVERITY_COLOURS, Style
@@ -118,7 +118,7 @@ class ScreenView(View):
             return
         if not self._text.folding.should_show("finding", finding.place, *about):
             return
-        message = self._names.shortened(finding.message)
+        message = renamed(finding.message, self._names)
         text = f"{kind.upper()} {finding.rule.id}: {message} (frame {self._frame(finding.place)})"
         self._event(finding.cluster, kind, text, "red" if kind == "violation" else "yellow", finding.place)
 

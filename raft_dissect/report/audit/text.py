@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit import REASONS, Reason
 from raft_dissect.audit.rules.leaks import UNUSED
-from raft_dissect.report.audit.words import LEVELS, evaluations, explained, group, level, sentence
+from raft_dissect.report.audit.words import LEVELS, evaluations, explained, group, level, renamed, sentence
 from raft_dissect.report.names import ServerNames
 from raft_dissect.report.text.page import Page
 from raft_dissect.report.text.terminal import wrapped
@@ -169,7 +169,7 @@ class FindingText:
         return f"{self._page.time(place)}, frame {self._page.frame(place)}"
 
     def _indented(self, text: str) -> list[str]:
-        return self._page.note(visible(self._names.shortened(text)), " " * _LABEL)
+        return self._page.note(visible(renamed(text, self._names)), " " * _LABEL)
 
 
 def _rules(tallies: Sequence[Tally], width: int | None) -> Iterator[str]:

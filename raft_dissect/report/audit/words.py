@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.audit.defects import known_defects
@@ -14,6 +15,13 @@ if TYPE_CHECKING:
     from raft_dissect.audit.defects import Defect
     from raft_dissect.report.names import ServerNames
 
+_MENTION = re.compile(
+    r"\b(?:servers?|leader|follower|candidate) (?!\(?server)[^ ,]+(?:(?:,| and| or) (?!server|leader)[^ ,]+)*"
+    r"|\b\d{13,}\b",  # no index, term or count is as long
+    re.IGNORECASE,
+)
+_TOKEN = re.compile(r"[\w.:\[\]-]*\w\]?")
+"""An id, host or address, without the punctuation that follows it."""
 Level = Literal["violation", "suspect", "warning", "note", "chat"]
 """A finding's verdict if its severity is `error`, and otherwise its severity."""
 LEVELS: tuple[Level, ...] = ("violation", "suspect", "warning", "note", "chat")
@@ -60,9 +68,18 @@ class Audited(NamedTuple):
     last_ns: int | None
 
 
+def renamed(message: str, names: ServerNames) -> str:
+    """Replace the ids and hosts of known servers in a message of the audit, which has no references to them.
+
+    A short id or a host is replaced only after "server", "servers", "leader", "follower" or "candidate".
+    """
+    known = names.known()
+    return _MENTION.sub(lambda mention: _TOKEN.sub(lambda token: known.get(token[0], token[0]), mention[0]), message)
+
+
 def with_names(audited: Audited, names: ServerNames) -> Audited:
     """Return the audit with server names instead of ids in its message texts. The id fields are unchanged."""
-    findings = (finding._replace(message=names.shortened(finding.message)) for finding in audited.verdicts.findings)
+    findings = (finding._replace(message=renamed(finding.message, names)) for finding in audited.verdicts.findings)
     return audited._replace(verdicts=audited.verdicts._replace(findings=tuple(findings)))
 
 

@@ -58,6 +58,7 @@ class Sentences:
         self._formats: dict[str, Callable[[Any], str]] = {
             **dict.fromkeys(_SERVERS, self._server),
             **{name: known.__getitem__ for name, known in _WORDS.items()},
+            **dict.fromkeys(("text", "advice"), names.named),
             "addresses": lambda addresses: " ".join(filter(is_place, addresses)),
             "bytes": size,
             "entries": lambda count: counted(count, "entry"),

@@ -90,10 +90,7 @@ class EventText:
         frame = f" (frame {self._page.frame(event.place)})" if event.place.frame else ""
         if isinstance(event.fact, ServerFact):
             self._names.learn([(event.fact.name, addresses_of(event.fact))])
-        sentence = cluster + self._sentences.sentence(_kind(event), event.fact) + frame
-        if isinstance(event.fact, Finding):
-            sentence = self._page.shortened(sentence, event.fact.servers)
-        return sentence
+        return cluster + self._sentences.sentence(_kind(event), event.fact) + frame
 
     def at(self, time_ns: int, kind: Kind, fact: object) -> list[str]:
         """Return the lines of an event that has no packet."""

@@ -315,7 +315,7 @@ def finding_stretches(findings: Sequence[Finding], context: Context, last_ns: in
 
 
 def _finding(context: Context, finding: Finding) -> str:
-    return f"{finding.severity}: {context.shortened(finding.text, finding.servers)}"
+    return f"{finding.severity}: {context.named(finding.text)}"
 
 
 def links(facts: ClusterFacts, context: Context) -> list[Link]:

@@ -215,22 +215,15 @@ class _Page:
     def _finding(self, finding: Finding) -> Element:
         evidence = [self._context.frame_filter(place) for place in finding.evidence[:_MAX_EVIDENCE] if place.frame]
         more = len(finding.evidence) - _MAX_EVIDENCE
-        named = self._context.shortened
+        named = self._context.named
         before = self._clusters[finding.cluster].title if self._clusters else ""
         since = f"At {self._context.time(finding.evidence[0])}" if finding.evidence else None
         seen = (": ", *evidence, f"and {more:,} more" if more > 0 else None) if evidence else ()
         return element(
             "li",
-            element(
-                "p", element("span", finding.severity, class_="severity"), before + named(finding.text, finding.servers)
-            ),
-            element("p", *_with_code(named(finding.advice, finding.servers)), class_="advice")
-            if finding.advice
-            else None,
-            *(
-                element("p", f"Related: {named(effect.text, effect.servers)}", class_="advice")
-                for effect in finding.effects
-            ),
+            element("p", element("span", finding.severity, class_="severity"), before + named(finding.text)),
+            element("p", *_with_code(named(finding.advice)), class_="advice") if finding.advice else None,
+            *(element("p", f"Related: {named(effect.text)}", class_="advice") for effect in finding.effects),
             element("p", since, *seen, class_="evidence") if since else None,
             class_=f"finding {finding.severity}",
         )

@@ -70,7 +70,7 @@ def report_text(
         yield ""
     first, *others = _capture(report.capture, clock, is_brief=not full and bool(report.all_clusters))
     yield from wrapped(first, width, "")
-    for sentence in (*others, *(page.shortened(note.text, note.servers) for note in notes)):
+    for sentence in (*others, *(page.named(note.text) for note in notes)):
         yield from wrapped(sentence, width)
     if full:
         yield from _tables(report, page)
@@ -137,7 +137,7 @@ def _findings(findings: Sequence[Finding], page: Page, clusters: int, room: int 
 def _statement(finding: Finding, page: Page, clusters: int, width: int | None) -> list[str]:
     """Return the severity and the text of a finding, wrapped at `width`."""
     before = f"Cluster {finding.cluster + 1}: " if clusters > 1 else ""
-    sentence = before + page.shortened(finding.text, finding.servers)
+    sentence = before + page.named(finding.text)
     first, *others = wrapped(sentence, width, f"  {finding.severity:<7}  ", _INDENT)
     painted = page.style.paint(finding.severity, SEVERITY_COLOURS[finding.severity])
     return [f"  {painted}{first[2 + len(finding.severity) :]}", *others]
@@ -152,11 +152,9 @@ def _finding(finding: Finding, page: Page, clusters: int, *, with_effects: bool)
     yield from _statement(finding, page, clusters, page.width)
     is_open = finding.ended is None and is_ongoing(finding)  # a resolved cause is ongoing while an effect recurs
     when = filter(None, (_evidence(finding.evidence, page), "ongoing" * is_open))
-    notes = [page.shortened(finding.advice, finding.servers), "; ".join(when)]
+    notes = [page.named(finding.advice), "; ".join(when)]
     if with_effects:
-        notes += [
-            f"Related: {page.shortened(effect.text, effect.servers)}" for effect in finding.effects[:_MAX_EFFECTS]
-        ]
+        notes += [f"Related: {page.named(effect.text)}" for effect in finding.effects[:_MAX_EFFECTS]]
     for text in filter(None, notes):
         yield from page.note(text, _INDENT)
 

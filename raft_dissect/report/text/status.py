@@ -36,8 +36,7 @@ def status_sentences(facts: ClusterFacts, condition: Condition, writer: Writer) 
         remarks.append(condition.reason)
     if not (members.missing or members.behind):  # those are counted above, and named by the first findings
         remarks += condition.faults
-    names = (*members.voters, *members.others, *(name for finding in condition.findings for name in finding.servers))
-    sentences += (capital(writer.shortened(remark, names)) for remark in remarks)
+    sentences += (capital(writer.named(remark)) for remark in remarks)
     return sentences
 
 
