@@ -173,6 +173,13 @@ def scanned(module: Any, packets: Sequence[RingPacket], numbers: dict[int, int] 
     return runs, [list(getattr(columns, name)[: scan.rows]) for name in names], bytes(memory), received
 
 
+def test_a_ring_block_can_have_more_packets_than_the_columns_had_room_for() -> None:
+    columns = ring_scan.RingColumns()
+    room = columns.room
+    columns.grow()
+    assert len(columns.interfaces) == len(columns.starts) == columns.room > room
+
+
 @compares
 @given(st.lists(RING_PACKETS, max_size=12), st.sampled_from([None, {1: 0, 2: 7, 4: 2**40}, {}]))
 def test_any_block_of_a_ring(packets: list[RingPacket], numbers: dict[int, int] | None) -> None:

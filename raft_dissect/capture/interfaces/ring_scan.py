@@ -53,7 +53,7 @@ class RingColumns(PacketColumns):
 
     def grow(self) -> None:
         content = memoryview(cast("array[int]", self.interfaces)).tobytes()
-        super().grow()
+        PacketColumns.grow(self)  # a compiled method cannot call `super()` without arguments
         self.interfaces = cast("list[int]", array("q", content + bytes(len(content))))
 
 
