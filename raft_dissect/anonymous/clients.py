@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functools import partial
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.clients.errors import masked
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from raft_dissect.values.clients import ClientMessage
 
 _WORD = 8
+_MAX_CACHED = 4096
+"""Maximum length in bytes of a statement whose replacement is cached."""
 _ERRORS = "surrogateescape"
 _SMALL, _LARGE = range(1 << 16), range(1 << 32)
 _NUMBERS = {
@@ -130,7 +132,7 @@ class _Fields:
 
     def _text(self, name: str, text: bytes) -> bytes:
         if name == "sql":
-            return _statement(text, self._identifiers)
+            return (_cached_statement if len(text) <= _MAX_CACHED else _statement)(text, self._identifiers)
         if name in _IDENTIFIERS:
             return self._identifiers.pseudonym(text)
         if name == "address" and self._names is not None:
@@ -162,6 +164,10 @@ def _statement(text: bytes, identifiers: Identifiers) -> bytes:
         elif kind is TokenKind.VALUE:
             out[start:end] = _value(token)
     return bytes(out)
+
+
+_cached_statement = lru_cache(maxsize=256)(_statement)
+"""Clients repeat a few statements with different parameters, and tokenizing takes most of the time."""
 
 
 def _name(token: bytes, identifiers: Identifiers, *, is_called: bool) -> bytes:

@@ -62,7 +62,7 @@ def header(message: Message) -> Iterator[tuple[int, Part]]:
     for field in form.fields if form is not None else ():
         at = len(out) - table.PREAMBLE_LENGTH
         if field.kind == "entries":
-            out += _entries(data[at : at + len(message.entries) * table.ENTRY_LENGTH])
+            out += entry_headers(data[at : at + len(message.entries) * table.ENTRY_LENGTH])
             if len(message.entries) != message.fields.get("n_entries"):
                 break
         elif field.kind == "configuration":
@@ -72,7 +72,7 @@ def header(message: Message) -> Iterator[tuple[int, Part]]:
             yield len(out) + len(content), _snapshot_tail(data[at + len(content) :])
             return
         else:
-            out += _field(field, data[at : at + field.size])
+            out += rebuilt_field(field, data[at : at + field.size])
     yield 0, bytes(out)
 
 
@@ -81,7 +81,12 @@ def _snapshot_tail(data: bytes) -> bytes:
     return data[:8] + padding(data[8:16])
 
 
-def _field(field: table.Field, data: bytes) -> bytes:
+def is_kept(field: table.Field) -> bool:
+    """Whether a field is an integer that is copied unchanged."""
+    return field.name in _NUMBERS
+
+
+def rebuilt_field(field: table.Field, data: bytes) -> bytes:
     """Rebuild the captured part of a fixed-size field."""
     if field.kind == "unused":
         return padding(data)
@@ -92,12 +97,13 @@ def _field(field: table.Field, data: bytes) -> bytes:
         value %= 1 << len(field.bits)
     elif field.name == "features":
         value &= _FEATURES
-    elif field.name not in _NUMBERS:
+    elif not is_kept(field):
         value = 0
     return value.to_bytes(len(data), "little")
 
 
-def _entries(data: bytes) -> bytes:
+def entry_headers(data: bytes) -> bytes:
+    """Rebuild the headers of the entries in AppendEntries."""
     out = bytearray()
     for at in range(0, len(data), table.ENTRY_LENGTH):
         original = data[at : at + table.ENTRY_LENGTH]

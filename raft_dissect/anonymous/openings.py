@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 _PROTOCOL_WORD, _REQUEST_HEAD = 8, 8
 _HTTP_END = b"\r\n\r\n"
 _HTTP_START = re.compile(rb"HTTP/1\.[01] \d{3} |HTTP/1\.|[A-Z]+ /?")
+_MAJOR_VERSION = 3
+"""The second byte of every TLS record."""
 _HELLOS = (1, 2)
 _ALERT_LEVELS = (1, 2)
 _ALERT_LENGTH, _HELLO_HEAD = 2, 4
@@ -53,7 +55,8 @@ class Openings:
                 self._start = chunk.position
             self._first += chunk.data
             self._recognise()
-        self._follow_records(chunk)
+        if self._next is not None or (len(chunk.data) > 1 and chunk.data[1] == _MAJOR_VERSION):  # for speed
+            self._follow_records(chunk)
 
     def hole(self, position: int, size: int, before: Place, place: Place, cut: bool) -> None:  # noqa: ARG002 - a Sink
         """Record a gap in the stream."""

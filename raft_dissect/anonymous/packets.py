@@ -34,7 +34,7 @@ _IPV6_FRAGMENT, _GRE = 44, 47
 _GRE_OPTIONAL = 0xB0
 """The GRE flags for the checksum, the key and the sequence number. Each of these optional fields adds 4 bytes."""
 _VXLAN_PORTS, _GENEVE_PORT = (4789, 8472), 6081
-_VXLAN_VALID = 0x08
+VXLAN_VALID = 0x08
 _MAX_HEADERS = 32
 _MAX_LINK_PADDING = 26
 """Maximum size of Ethernet padding: that of a minimum-size frame that holds only an IP header."""
@@ -43,6 +43,11 @@ _MAX_LINK_PADDING = 26
 def rewrite(packet: Packet, names: Names, payloads: Payloads) -> bytes:
     """Return the anonymized bytes of a packet, with the same captured length as the original."""
     return ip.sized(_Layers(packet, names, payloads).link(), len(packet.data))
+
+
+def no_payload(_part: Segment | Fragment, _packet: Packet) -> bytes:
+    """The `Payloads` that leaves every payload zero."""
+    return b""
 
 
 class _Layers:
@@ -198,8 +203,8 @@ class _Layers:
     def _udp_payload(self, udp: int) -> bytes:
         port, at = self._number(udp + 2), udp + 8
         first = self._number(at, 1)
-        if port in _VXLAN_PORTS and first & _VXLAN_VALID:
-            return self._tunnel(ip.sized(bytes([_VXLAN_VALID]), 8), _BRIDGED, at)
+        if port in _VXLAN_PORTS and first & VXLAN_VALID:
+            return self._tunnel(ip.sized(bytes([VXLAN_VALID]), 8), _BRIDGED, at)
         if port == _GENEVE_PORT and first >> 6 == 0:
             header = ip.sized(bytes([first, 0]) + self._data[at + 2 : at + 4], 8 + 4 * first)
             return self._tunnel(header, self._number(at + 2), at)

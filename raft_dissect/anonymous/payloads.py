@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 _TAG = 8
 _NO_COMMAND = 0x80
 """A bit that is set in the first byte of every tag, so that the byte is never a valid dqlite command format."""
+_FIRST_BYTES = [bytes([byte | _NO_COMMAND]) for byte in range(256)]
 _NOTE = struct.Struct(f"<qqQ{_TAG}s")
 """Stream number, position, size and tag of one entry or snapshot."""
 _BLOCK_BYTES = 1 << 16
@@ -37,7 +38,7 @@ class Payloads:
     """
 
     def __init__(self, identifiers: Identifiers) -> None:
-        self._key = token_bytes()
+        self._hash = blake2b(key=token_bytes(), digest_size=_TAG)
         self._commands = Commands(identifiers)
         # Any copy of an entry may be the one that a report samples, so all copies are written at the end.
         self._notes = bytearray()
@@ -45,15 +46,15 @@ class Payloads:
 
     def take(self, message: Message, position: int) -> Iterator[tuple[int, Part]]:
         """Record a message whose payload starts at stream offset `position`, and yield the configurations in it."""
-        crcs = message.digests or ()
+        stream, crcs = message.stream.number, message.digests or ()
         if message.type == table.INSTALL_SNAPSHOT and crcs and crcs[0] is not None:
-            self._note(message, position, message.payload_length or 0, message.fields["last_index"], crcs[0])
+            self.note(stream, position, message.payload_length or 0, message.fields["last_index"], crcs[0])
         at = 0
         for number, (entry, crc) in enumerate(zip(message.entries, crcs, strict=False)):
             if message.change(number) is not None:
                 yield position + at, partial(messages.configuration, message.changes[number])
             elif crc is not None:
-                tag = self._note(message, position + at, entry.size, message.fields["prev_log_index"] + number, crc)
+                tag = self.note(stream, position + at, entry.size, message.fields["prev_log_index"] + number, crc)
                 if message.payload is not None and entry.type == table.COMMAND:
                     self._commands.take(tag, message.payload[at : at + entry.size])
             at += entry.size
@@ -69,10 +70,13 @@ class Payloads:
             for stream, position, size, tag in _NOTE.iter_unpack(zlib.decompress(self._blocks.popleft())):
                 yield stream, position, skeletons.get(tag, tag)[:size]
 
-    def _note(self, message: Message, position: int, size: int, index: int, crc: int) -> bytes:
-        digest = blake2b(b"%d %d %d" % (index, size, crc), key=self._key, digest_size=_TAG).digest()
-        tag = bytes([digest[0] | _NO_COMMAND]) + digest[1:]
-        self._notes += _NOTE.pack(message.stream.number, position, size, tag)
+    def note(self, stream: int, position: int, size: int, index: int, crc: int) -> bytes:
+        """Record the data of one entry or snapshot, and return its tag."""
+        keyed = self._hash.copy()
+        keyed.update(b"%d %d %d" % (index, size, crc))
+        digest = keyed.digest()
+        tag = _FIRST_BYTES[digest[0]] + digest[1:]
+        self._notes += _NOTE.pack(stream, position, size, tag)
         if len(self._notes) >= _BLOCK_BYTES:
             self._end_block()
         return tag

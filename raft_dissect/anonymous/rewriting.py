@@ -6,12 +6,14 @@ from collections import Counter
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
-from raft_dissect.anonymous.packets import rewrite
+from raft_dissect.anonymous.packets import no_payload, rewrite
+from raft_dissect.anonymous.plain_packets import PlainPackets
 from raft_dissect.anonymous.pseudonyms import Pseudonyms, Seen
 from raft_dissect.anonymous.streams import Streams
 from raft_dissect.streams.fragments import Fragments
 from raft_dissect.streams.segments import Fragment, Segment, decode_segment, host_text
 from raft_dissect.values import CaptureProblem, Endpoint, Member, Packet, ProcessEvent, TimePassed
+from raft_dissect.values.batches import PacketBlock
 from raft_dissect.values.host import HostFacts, Probe, ServerProcess
 
 if TYPE_CHECKING:
@@ -19,7 +21,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.anonymous.pseudonyms import Names
 
-Item = Packet | ProcessEvent | TimePassed | CaptureProblem
+Item = Packet | PacketBlock | ProcessEvent | TimePassed | CaptureProblem
 _IPV4_WORDS = 15
 _IPV6_HEADER = 40
 
@@ -27,36 +29,40 @@ _IPV6_HEADER = 40
 class Anonymizer:
     """Pass every item of a capture to `scan`, call `finish`, and then pass the same items to `rewritten`.
 
-    Frame numbers must count from 1 without gaps.
+    Frame numbers must count from 1 without gaps. Blocks of packets give the same result as single packets, and are
+    much faster.
     """
 
     def __init__(self) -> None:
         self._seen = Seen()
-        self._streams = Streams(self._seen)
+        self._streams = Streams(self._seen, self._segment)
         self._datagrams = Datagrams()
 
     def scan(self, item: Item) -> None:
         """Process an item in the first pass."""
-        if isinstance(item, Packet):
-            self._scan_packet(item)
+        if isinstance(item, PacketBlock):
+            self._streams.feed_block(item)
+        elif isinstance(item, Packet):
+            self._streams.feed(item)
         elif isinstance(item, ProcessEvent):
             _process_event(item, self._seen)
 
-    def _scan_packet(self, packet: Packet) -> None:
+    def _segment(self, packet: Packet) -> Segment | None:
+        """Collect the addresses in a packet, and return the TCP segment that it completes."""
         self._headers(packet)
         found: Segment | Fragment | str | None = decode_segment(packet)
         whole: Packet | None = packet
         while isinstance(found, Fragment) and whole is not None:
             whole = self._datagrams.take(found, whole, self._headers)
             found = whole and decode_segment(whole)
-        self._streams.feed(packet, found if isinstance(found, Segment) else None)
+        return found if isinstance(found, Segment) else None
 
     def finish(self) -> dict[str, int]:
         """End the first pass; return the number of connections by protocol."""
         return self._streams.close()
 
     def rewritten(self, items: Iterable[Item]) -> Iterator[Item]:
-        """Yield the anonymized items, with their original times and lengths."""
+        """Yield the anonymized items, with their original times and lengths. A block is valid until the next item."""
         names = Pseudonyms(self._seen)
         self._streams.name(names)
 
@@ -68,8 +74,11 @@ class Anonymizer:
                 return self._datagrams.payload(part, packet, anonymized)
             return self._streams.payload(packet.frame, len(part.data))
 
+        plain = PlainPackets(names)
         for item in items:
-            if isinstance(item, Packet):
+            if isinstance(item, PacketBlock):
+                yield self._streams.rewritten(item, plain, anonymized)
+            elif isinstance(item, Packet):
                 yield item._replace(data=anonymized(item))
             elif isinstance(item, CaptureProblem):  # a report of dropped packets, of which only numbers are written
                 yield item._replace(detail="")
@@ -78,7 +87,7 @@ class Anonymizer:
 
     def _headers(self, packet: Packet) -> bytes:
         """Collect the addresses in a packet, and return the packet with its original addresses and a zeroed payload."""
-        return rewrite(packet, self._seen, lambda _part, _packet: b"")
+        return rewrite(packet, self._seen, no_payload)
 
     # Released name.
     look = scan

@@ -2,27 +2,22 @@
 
 from __future__ import annotations
 
-from array import array
-from bisect import bisect_right
 from collections import defaultdict
 from functools import partial
-from heapq import merge
-from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from raft_dissect.anonymous import clients, messages
 from raft_dissect.anonymous.identifiers import Identifiers
-from raft_dissect.anonymous.openings import Openings
+from raft_dissect.anonymous.overlay import Overlay
 from raft_dissect.anonymous.payloads import Payloads
+from raft_dissect.anonymous.plain_messages import PlainMessages
+from raft_dissect.anonymous.plain_packets import PlainPackets
+from raft_dissect.anonymous.positions import Positions
 from raft_dissect.content.writes import SAMPLES
 from raft_dissect.streams import Engine
-from raft_dissect.streams.directions import UNKNOWN
-from raft_dissect.streams.member_lists import response_size
-from raft_dissect.streams.reassembly import Chunk, Reassembly
-from raft_dissect.streams.segments import SYN
-from raft_dissect.values import Diagnostic, Message, Place, StreamOpened
+from raft_dissect.util import bounded
+from raft_dissect.values import Diagnostic, Message, StreamOpened
 from raft_dissect.values.clients import ClientExchange, ClientMessage
-from raft_dissect.wire.client_codec import HEAD
 from raft_dissect.wire.table import PREAMBLE_LENGTH
 
 if TYPE_CHECKING:
@@ -31,62 +26,74 @@ if TYPE_CHECKING:
     from raft_dissect.anonymous.messages import Part
     from raft_dissect.anonymous.pseudonyms import Names
     from raft_dissect.streams.segments import Segment
-    from raft_dissect.values import Event, Packet, Stream
+    from raft_dissect.values import Event, Packet
+    from raft_dissect.values.batches import MessageBatch, PacketBlock
     from raft_dissect.wire import Handshake
 
-_NO_STREAM = -1
 _MAX_HANDSHAKE = 8192
-_MAX_PENDING = 32 * 1024 * 1024
-"""Maximum bytes buffered behind gaps, across all streams. Beyond this limit, the gaps are skipped."""
+_MAX_CACHED = 1024
+"""Maximum size in bytes of a client message whose replacement is cached."""
 
 
 class Streams:
     """Consumes every packet once. After `close` and `name` have been called, it provides each segment's new payload."""
 
-    def __init__(self, seen: Names) -> None:
-        """`seen` collects the addresses inside messages."""
+    def __init__(self, seen: Names, segment_of: Callable[[Packet], Segment | None]) -> None:
+        """`seen` collects the addresses. `segment_of` collects those of a packet, and returns what it completes."""
         self._seen = seen
+        self._segment_of = segment_of
         self._engine = Engine(digest_data=True, samples=SAMPLES, clients=True, by_position=True)
         self._identifiers = Identifiers()
         self._payloads = Payloads(self._identifiers)
         self._overlays: defaultdict[int, Overlay] = defaultdict(Overlay)
         self._with_addresses: list[tuple[int, int, Callable[[Names], bytes]]] = []
         self._unverified: list[tuple[int, int, int, bytes]] = []  # client messages: stream, start, end, new bytes
+        self._client_cache: dict[tuple[object, ...], bytes] = {}  # most client messages repeat
         self._handshakes: dict[int, tuple[int, Handshake]] = {}  # not written yet, with their positions
         self._broken_handshakes: dict[int, tuple[int, str]] = {}  # likewise, with the malformed part
-        self._openings: dict[int, tuple[Reassembly, Openings]] = {}
-        self._pending = 0
-        self._members = MemberResponses()
-        self._streams, self._starts, self._ends = array("q"), array("q"), array("q")  # by packet
+        self._positions = Positions(self._engine, self._client_message)
+        self._plain_packets = PlainPackets(seen)
+        self._plain_messages = PlainMessages(self._overlays, self._payloads, self._handshakes, self._broken_handshakes)
 
-    def feed(self, packet: Packet, segment: Segment | None) -> None:
-        """Process the next packet, and the TCP segment that it completes."""
+    def feed(self, packet: Packet) -> None:
+        """Process the next packet."""
         events = self._engine.feed(packet)
-        found = None if segment is None else self._engine.position(segment)
-        stream, start, end = _NO_STREAM, 0, 0
-        if segment is not None and found is not None:
-            stream, start, end = found[0].number, found[1], found[1] + segment.length
-            chunk = Chunk(start, segment.data, end, packet.frame, Place(packet.time_ns, packet.frame))
-            self._reassemble(stream, chunk, segment)
-            if segment.data and (members := self._members.take(found[0], chunk)):
-                self._client_message(members)
-        self._streams.append(stream)
-        self._starts.append(start)
-        self._ends.append(end)
+        self._positions.add(packet, self._segment_of(packet))
         self._take(events)
+
+    def feed_block(self, block: PacketBlock) -> None:
+        """Process the next packets, with the same result as `feed`."""
+        index = block.begin
+
+        def add_positions(end: int) -> None:
+            nonlocal index
+            while (index := self._positions.add_plain(self._plain_packets, block, index, end)) < end:
+                packet = block.packet(index)
+                self._positions.add(packet, self._segment_of(packet))
+                index += 1
+
+        batch = self._engine.feed_block(block, add_positions)
+        add_positions(block.end)
+        row = 0
+        for end, event in batch.others:
+            self._rows(batch, row, end)
+            self._event(event)
+            row = end
+        self._rows(batch, row, batch.rows)
+        self._take(())
 
     def close(self) -> dict[str, int]:
         """End the first pass; return the number of connections by protocol."""
         self._take(self._engine.close())
-        self._skip_gaps()
-        for stream, (_, openings) in self._openings.items():
+        self._positions.skip_gaps()
+        for stream, (_, openings) in self._positions.openings.items():
             if openings.has_start:
                 self._put_handshake(stream)
             for position, data in openings.pieces():
-                self._put(stream, position, data)
-        self._openings.clear()
+                self._overlays[stream].put(position, data)
+        self._positions.openings.clear()
         for stream, position, data in self._payloads.pieces():
-            self._put(stream, position, data)
+            self._overlays[stream].put(position, data)
         self._put_unverified()
         return dict(self._engine.statistics.streams)
 
@@ -97,32 +104,14 @@ class Streams:
 
     def payload(self, frame: int, size: int) -> bytes:
         """Return the first `size` anonymized bytes of the segment that `frame` completes. Frame numbers start at 1."""
-        overlay = self._overlays.get(self._streams[frame - 1])
-        return bytes(size) if overlay is None else overlay.read(self._starts[frame - 1], size)
+        out = bytearray(size)
+        if overlay := self._overlays.get(self._positions.streams[frame - 1]):
+            overlay.read_into(out, 0, self._positions.starts[frame - 1], size)
+        return bytes(out)
 
-    def _reassemble(self, stream: int, chunk: Chunk, segment: Segment) -> None:
-        """Reassemble the data that the engine skips: HTTP headers and TLS records."""
-        if not segment.length and not segment.flags & SYN:
-            return
-        if stream not in self._openings:
-            openings = Openings()
-            self._openings[stream] = Reassembly(openings), openings
-        reassembly, openings = self._openings[stream]
-        if segment.flags & SYN and reassembly.next == UNKNOWN:
-            reassembly.next = chunk.position
-            openings.start(chunk.position)
-        if segment.length and not reassembly.is_far(segment.sequence):
-            self._pending -= reassembly.pending_bytes
-            reassembly.receive(chunk, segment, chunk.place)
-            self._pending += reassembly.pending_bytes
-        if self._pending > _MAX_PENDING:
-            self._skip_gaps()
-
-    def _skip_gaps(self) -> None:
-        for reassembly, _ in self._openings.values():
-            while reassembly.is_waiting:
-                reassembly.skip_hole()
-        self._pending = 0
+    def rewritten(self, block: PacketBlock, plain: PlainPackets, other: Callable[[Packet], bytes]) -> PacketBlock:
+        """Return the anonymized packets of a block, valid until the next call; see `PlainPackets.rewritten`."""
+        return plain.rewritten(block, self._overlays, self._positions.streams, self._positions.starts, other)
 
     def _put(self, stream: int, position: int, part: Part) -> None:
         if isinstance(part, bytes):
@@ -131,14 +120,23 @@ class Streams:
             part(self._seen)
             self._with_addresses.append((stream, position, part))
 
+    def _rows(self, batch: MessageBatch, row: int, end: int) -> None:
+        while (row := self._plain_messages.take(batch, row, end)) < end:
+            self._message(batch.message(row))
+            row += 1
+
+    def _event(self, event: Event) -> None:
+        if isinstance(event, Message):
+            self._message(event)
+        elif isinstance(event, Diagnostic):
+            self._diagnostic(event)
+        elif isinstance(event, StreamOpened) and event.stream.handshake is not None and event.offset is not None:
+            self._handshakes[event.stream.number] = event.offset, event.stream.handshake
+
     def _take(self, events: Iterable[Event]) -> None:
+        """Process events, and then the messages of clients."""
         for event in events:
-            if isinstance(event, Message):
-                self._message(event)
-            elif isinstance(event, Diagnostic):
-                self._diagnostic(event)
-            elif isinstance(event, StreamOpened) and event.stream.handshake is not None and event.offset is not None:
-                self._handshakes[event.stream.number] = event.offset, event.stream.handshake
+            self._event(event)
         for exchange in self._engine.take_clients():
             if isinstance(exchange, ClientExchange):
                 if exchange.is_last:
@@ -175,7 +173,10 @@ class Streams:
 
     def _client_message(self, message: ClientMessage) -> None:
         stream, start = message.stream.number, message.position
-        part = clients.whole(message, self._identifiers)
+        key = message.is_request, message.type, message.schema, message.missing, message.body
+        part = self._client_cache.get(key) or clients.whole(message, self._identifiers)
+        if isinstance(part, bytes) and len(part) <= _MAX_CACHED:
+            bounded.put(self._client_cache, key, part)
         if part is not None:
             self._put(stream, start, part)
         else:
@@ -189,85 +190,8 @@ class Streams:
         length.
         """
         unmatched = {(stream, at) for stream, start, end, _ in self._unverified for at in (start, end)}
-        for boundaries in (self._starts, self._ends):
-            unmatched.difference_update(zip(self._streams, boundaries, strict=True))
+        for boundaries in (self._positions.starts, self._positions.ends) if unmatched else ():
+            unmatched.difference_update(zip(self._positions.streams, boundaries, strict=True))
         for stream, start, end, data in self._unverified:
             if (stream, start) not in unmatched and (stream, end) not in unmatched:
                 self._put(stream, start, data)
-
-
-class MemberResponses:
-    """Consumes the segments of all streams, in capture order."""
-
-    def __init__(self) -> None:
-        self._partial: dict[int, tuple[int, bytes]] = {}  # by stream number: position and bytes so far
-
-    def take(self, stream: Stream, chunk: Chunk) -> ClientMessage | None:
-        """Return the response that `chunk` completes, provided that it starts and ends on segment boundaries."""
-        position, content = self._partial.pop(stream.number, (0, b""))
-        if position + len(content) != chunk.position:
-            position, content = chunk.position, b""
-        content += chunk.data
-        size = response_size(content)
-        if size > len(content):
-            self._partial[stream.number] = position, content
-        if size != len(content):
-            return None
-        _, type_, schema, _ = HEAD.unpack_from(content)
-        message = ClientMessage(stream, chunk.order, chunk.place, type_, schema, content[HEAD.size :])
-        message.position, message.is_request = position, False
-        return message
-
-
-class Overlay:
-    """Accepts pieces in any order.
-
-    Segment payloads are always read from the overlay, so retransmissions stay consistent.
-    """
-
-    __slots__ = ("_data", "_offsets", "_runs", "_sizes", "_starts")
-
-    def __init__(self) -> None:
-        self._data = bytearray()
-        self._starts, self._offsets, self._sizes = array("q"), array("q"), array("I")  # one element per piece
-        self._runs = array("q")  # indexes of pieces that start before the previous one ends
-
-    def put(self, position: int, data: bytes) -> None:
-        """Add a piece. A piece that lies inside another one is dropped."""
-        data = data.rstrip(b"\0")
-        if not data:
-            return
-        if self._starts and position < self._starts[-1] + self._sizes[-1]:
-            self._runs.append(len(self._starts))
-        self._starts.append(position)
-        self._offsets.append(len(self._data))
-        self._sizes.append(len(data))
-        self._data += data
-
-    def read(self, position: int, size: int) -> bytes:
-        """Return `size` bytes starting at `position`."""
-        if self._runs:
-            self._sort()
-        out = bytearray(size)
-        first = max(bisect_right(self._starts, position) - 1, 0)
-        for piece in range(first, bisect_right(self._starts, position + size - 1)):
-            at, offset = self._starts[piece] - position, self._offsets[piece]
-            begin, end = max(at, 0), min(at + self._sizes[piece], size)
-            if begin < end:
-                out[begin:end] = self._data[offset + begin - at : offset + end - at]
-        return bytes(out)
-
-    def _sort(self) -> None:
-        """Sort the pieces by merging their ascending runs.
-
-        `sorted` would need 80 bytes per piece, for millions of pieces.
-        """
-        runs = (range(*bounds) for bounds in pairwise([0, *self._runs, len(self._starts)]))
-        order, end = array("I"), -1
-        for piece in merge(*runs, key=self._starts.__getitem__):
-            if self._starts[piece] + self._sizes[piece] > end:
-                order.append(piece)
-                end = self._starts[piece] + self._sizes[piece]
-        for column in (self._starts, self._offsets, self._sizes):
-            column[:] = array(column.typecode, map(column.__getitem__, order))
-        del self._runs[:]

@@ -23,7 +23,7 @@ def segment(original: Segment, hosts: bytes, payload: bytes) -> bytes:
     """
     covered = tcp_header(original)
     header = sized(covered.header, (covered.header[12] >> 4) * 4)
-    before, after = header[:_CHECKSUM], bytes(2) + _options(header[_OPTIONS:]) + payload
+    before, after = header[:_CHECKSUM], bytes(2) + options(header[_OPTIONS:]) + payload
     if not any(header[_CHECKSUM : _CHECKSUM + 2]):
         return before + bytes(2) + after
     pseudo_header = hosts + TCP.to_bytes(2, "big") + (len(header) + original.length).to_bytes(4, "big")
@@ -31,7 +31,7 @@ def segment(original: Segment, hosts: bytes, payload: bytes) -> bytes:
     return before + checksum(error + pseudo_header + before + after) + after
 
 
-def _options(data: bytes) -> bytes:
+def options(data: bytes) -> bytes:
     """Rebuild the TCP options.
 
     Unknown options become NOPs, because zeros would end the list and hide later timestamps.

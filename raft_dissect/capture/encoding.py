@@ -9,6 +9,7 @@ import struct
 from typing import TYPE_CHECKING
 
 from raft_dissect.capture.drops import encode_drop, interval
+from raft_dissect.capture.interfaces.ring_scan import RingColumns
 from raft_dissect.capture.pcapng_blocks import (
     ENHANCED_PACKET,
     EVENTS_INTERFACE,
@@ -18,9 +19,11 @@ from raft_dissect.capture.pcapng_blocks import (
     STATISTICS,
 )
 from raft_dissect.capture.process_records import encode_record
+from raft_dissect.capture.record_writing import enhanced_packets, pcap_records
 from raft_dissect.capture.records import OF_PROCESS
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import CaptureProblem, Packet
+from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator
@@ -91,50 +94,69 @@ def drop_block(problem: CaptureProblem) -> bytes:
     return statistics_block(0, interval(problem)[0], option(COMMENT, encode_drop(problem)))
 
 
-def pcap_file(packets: Iterable[Packet], link_type: int) -> Iterator[bytes]:
+def pcap_file(packets: Iterable[Packet | PacketBlock], link_type: int) -> Iterator[bytes]:
     """Yield the bytes of a pcap file with packets of one link type."""
     yield pcap_header(link_type)
-    for packet in packets:
-        seconds, rest = divmod(packet.time_ns, SECOND_NS)
-        yield _PCAP_RECORD.pack(seconds, rest, len(packet.data), packet.original_length) + packet.data
+    columns = RingColumns()
+    for item in packets:
+        if isinstance(item, PacketBlock):
+            yield pcap_records(_copied(item, columns), 0, len(item), item.buffer)
+        else:
+            seconds, rest = divmod(item.time_ns, SECOND_NS)
+            yield _PCAP_RECORD.pack(seconds, rest, len(item.data), item.original_length) + item.data
 
 
 def pcapng_file(
-    items: Iterable[Packet | ProcessEvent | TimePassed | CaptureProblem],
+    items: Iterable[Packet | PacketBlock | ProcessEvent | TimePassed | CaptureProblem],
     process_link_type: int | None = None,
     ports: Collection[int] | None = None,
 ) -> Iterator[bytes]:
     """Yield the bytes of a pcapng file with packets of any link types, preserving their frame numbers.
 
-    Packets from processes have the `OF_PROCESS` flag in their link type. Process events are written only if there is a
-    `process_link_type` for their interface. Each `CaptureProblem` must be a report of dropped packets.
+    Single packets from processes have the `OF_PROCESS` flag in their link type. Process events are written only if
+    there is a `process_link_type` for their interface. Each `CaptureProblem` must be a report of dropped packets.
     """
     yield section_block(ports=ports)
     if process_link_type is not None:
         yield _interface(process_link_type, EVENTS_INTERFACE.encode())
     first_interface = int(process_link_type is not None)
     interfaces: dict[int, int] = {}
+    columns = RingColumns()
     frame = 0
     drops = b""
     for item in items:
         if isinstance(item, CaptureProblem):
             drops += drop_block(item)
             continue
-        if not isinstance(item, Packet):
+        if not isinstance(item, (Packet, PacketBlock)):
             if process_link_type is not None:
                 yield process_event_block(item)
             continue
         for _ in range(item.frame - frame - 1):  # placeholders for frames that were not packets
             yield pcapng_block(_CUSTOM, _EXAMPLE_ENTERPRISE)
-        frame = item.frame
-        number = interfaces.get(item.link_type)
+        link_type = item.link_type | (OF_PROCESS if isinstance(item, PacketBlock) and item.is_from_process else 0)
+        number = interfaces.get(link_type)
         if number is None:
-            number = interfaces[item.link_type] = first_interface + len(interfaces)
-            yield _interface(item.link_type & ~OF_PROCESS, _PROCESS if item.link_type & OF_PROCESS else b"")
-        yield drops + packet_block(number, item.time_ns, item.data, item.original_length)
+            number = interfaces[link_type] = first_interface + len(interfaces)
+            yield _interface(link_type & ~OF_PROCESS, _PROCESS if link_type & OF_PROCESS else b"")
+        if isinstance(item, PacketBlock):
+            frame = item.frame + len(item) - 1
+            yield drops + enhanced_packets(_copied(item, columns), 0, len(item), item.buffer, {0: (number, b"")})[0]
+        else:
+            frame = item.frame
+            yield drops + packet_block(number, item.time_ns, item.data, item.original_length)
         drops = b""
     if drops and (first_interface or interfaces):
         yield drops
+
+
+def _copied(block: PacketBlock, columns: RingColumns) -> RingColumns:
+    """Copy the rows of a block to the start of `columns`, which the bulk encoders require."""
+    while columns.room < len(block):
+        columns.grow()
+    for name in ("starts", "captured", "originals", "times"):
+        getattr(columns, name)[: len(block)] = getattr(block.columns, name)[block.begin : block.end]
+    return columns
 
 
 def _interface(link_type: int, name: bytes) -> bytes:

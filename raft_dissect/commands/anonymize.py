@@ -7,7 +7,6 @@ from itertools import chain
 from typing import TYPE_CHECKING
 
 from raft_dissect.capture import open_capture
-from raft_dissect.capture.records import OF_PROCESS
 from raft_dissect.capture.source import is_pipe
 from raft_dissect.commands.exits import DAMAGED, FINE, complain, usage
 from raft_dissect.commands.outputs import write_private
@@ -52,17 +51,17 @@ def run(options: argparse.Namespace) -> int:
     _check(options)
     anonymizer, source = Anonymizer(), _Source(options.files)
     for item in source.items():
-        _check_time(item.time_ns or 0, options.out)
+        _check_times(item, options.out)
         anonymizer.scan(item)
     streams = anonymizer.finish()
     rewritten = anonymizer.rewritten(_Source(options.files).items())
     link_type = min(source.link_types, default=_ETHERNET)
     if options.out.endswith(_PCAPNG):
-        parts = pcapng_file(map(source.marked, rewritten), link_type if source.has_records else None, source.ports)
+        parts = pcapng_file(rewritten, link_type if source.has_records else None, source.ports)
     elif len(source.link_types) > 1:
         usage(f"packets with different link types require a {_PCAPNG} file")
     else:
-        parts = pcap_file((item for item in rewritten if isinstance(item, Packet)), link_type)
+        parts = pcap_file((item for item in rewritten if isinstance(item, (Packet, PacketBlock))), link_type)
     write_private(options.out, parts)
     print(f"{options.out}: {counted(source.packets, 'packet')} anonymized")
     if others := {kind: number for kind, number in streams.items() if kind not in _READ}:
@@ -86,7 +85,7 @@ def anonymized_pcapng(files: Sequence[str]) -> Iterator[bytes]:
         anonymizer.scan(item)
     anonymizer.finish()
     link_type = min(source.link_types, default=_ETHERNET) if source.has_records else None
-    return pcapng_file(map(source.marked, anonymizer.rewritten(_Source(files).items())), link_type, source.ports)
+    return pcapng_file(anonymizer.rewritten(_Source(files).items()), link_type, source.ports)
 
 
 def _check(options: argparse.Namespace) -> None:
@@ -100,10 +99,11 @@ def _check(options: argparse.Namespace) -> None:
         usage(f"{options.out} already exists, and is not overwritten")
 
 
-def _check_time(time_ns: int, out: str) -> None:
-    if time_ns < 0:
+def _check_times(item: Anonymized, out: str) -> None:
+    times = item.columns.times[item.begin : item.end] if isinstance(item, PacketBlock) else [item.time_ns or 0]
+    if min(times) < 0:
         usage("the capture has a time before 1970, which cannot be written")
-    if time_ns >= _PCAP_END_NS and out.endswith(_PCAP):
+    if out.endswith(_PCAP) and max(times) >= _PCAP_END_NS:
         usage(f"the capture has a time after 2106, which {_PCAP} cannot hold; use {_PCAPNG}")
 
 
@@ -112,16 +112,12 @@ class _Source:
 
     def __init__(self, files: Sequence[str]) -> None:
         self._files = files
-        self._of_process = bytearray()  # one flag per packet
+        self.packets = 0
         self.link_types: set[int] = set()
         self.problems: list[CaptureProblem] = []
         self.has_records = False
         """Whether a process was traced, or there are time markers."""
         self.ports: list[int] | None = None
-
-    @property
-    def packets(self) -> int:
-        return len(self._of_process)
 
     def items(self) -> Iterator[Anonymized]:
         """Yield the packets, process events and drop records.
@@ -138,22 +134,20 @@ class _Source:
                 elif isinstance(item, (ProcessEvent, TimePassed)):
                     self.has_records = True
                     yield item
-                elif isinstance(item, PacketBlock):
-                    yield from (self._numbered(packet, of_process=item.is_from_process) for packet in item)
+                elif isinstance(item, PacketBlock) and len(item):
+                    yield self._numbered(item)
                 elif isinstance(item, Packet):
-                    yield self._numbered(item, of_process=False)
+                    self.packets += 1
+                    self.link_types.add(item.link_type)
+                    yield item._replace(frame=self.packets, file=0)
 
-    def marked(self, item: Anonymized) -> Anonymized:
-        """Mark a packet that was captured inside a process, so that the output preserves its origin."""
-        if isinstance(item, Packet) and self._of_process[item.frame - 1]:
-            return item._replace(link_type=item.link_type | OF_PROCESS)
-        return item
-
-    def _numbered(self, packet: Packet, *, of_process: bool) -> Packet:
-        self._of_process.append(of_process)
-        self.has_records |= of_process
-        self.link_types.add(packet.link_type)
-        return packet._replace(frame=self.packets, file=0)
+    def _numbered(self, old: PacketBlock) -> PacketBlock:
+        block = PacketBlock(old.columns, old.begin, old.end, old.buffer, old.link_type, self.packets + 1, 0)
+        block.is_from_process = old.is_from_process
+        self.packets += len(block)
+        self.has_records |= block.is_from_process
+        self.link_types.add(block.link_type)
+        return block
 
 
 def _unwrapped(items: Iterator[Item]) -> Iterator[Item]:

@@ -38,7 +38,7 @@ from raft_dissect.values.batches import MessageBatch
 from raft_dissect.wire import LAYOUTS
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Callable, Collection, Sequence
 
     from raft_dissect.values import Event, Packet, ProcessEvent, StreamEnd, Undecrypted
     from raft_dissect.values.batches import PacketBlock
@@ -139,6 +139,7 @@ class Engine:
         self._directions = self._fast.directions
         self._batch = MessageBatch(layout, digest_entries=digest_data, keep_payload=keep_payload)
         self._block: PacketBlock | None = None
+        self._before_slow_path: Callable[[int], None] | None = None
         self._opened = 0
         self._waiting: list[tuple[int, int, Connection, Direction | None]] = []  # timers: a heap by time, then age
         self._waits = count()
@@ -162,9 +163,14 @@ class Engine:
         self.statistics.last_ns = self._fast.now
         return self._take_events()
 
-    def feed_block(self, block: PacketBlock) -> MessageBatch:
-        """Process a block of packets, and return their events. The batch is valid until the engine is fed again."""
+    def feed_block(self, block: PacketBlock, before_slow_path: Callable[[int], None] | None = None) -> MessageBatch:
+        """Process a block of packets, and return their events. The batch is valid until the engine is fed again.
+
+        `before_slow_path` is called with the index of each packet that may change `directions`, before it does so.
+        """
+        self._before_slow_path = before_slow_path
         batch, _ = self.feed_until(block, NEVER)
+        self._before_slow_path = None
         return batch
 
     def feed_until(
@@ -224,6 +230,11 @@ class Engine:
             self._count_held(direction)
             direction.connection.update_fast_mode()
         return self._take_events()
+
+    @property
+    def directions(self) -> dict[bytes, Direction]:
+        """Both directions of each tracked connection, by the key of their segments. Do not modify it."""
+        return self._directions
 
     def position(self, segment: Segment) -> tuple[Stream, int] | None:
         """Return the stream of the segment that was fed last, and the position of its first byte.
@@ -300,6 +311,8 @@ class Engine:
     def _take_slow_path(self, index: int) -> None:
         """Process a packet of the current block that the fast path has declined."""
         assert self._block is not None
+        if self._before_slow_path is not None:
+            self._before_slow_path(index)
         self._fast.end_at_tick()
         self._packet(self._block.packet(index))
         self._fill()

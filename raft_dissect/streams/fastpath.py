@@ -10,9 +10,9 @@ import struct
 from typing import TYPE_CHECKING
 
 from raft_dissect.streams import directions as state
+from raft_dissect.streams import link as link_layers
 from raft_dissect.streams import member_lists, plausibility, reassembly, segments, tunnels
 from raft_dissect.streams.checksum import TcpHeader
-from raft_dissect.streams.link import LINK_TYPES
 from raft_dissect.streams.reassembly import Chunk
 from raft_dissect.streams.turns import ClientTurns
 from raft_dissect.util import octets
@@ -60,17 +60,7 @@ _HALF = 1 << 31
 _new_tuple = tuple.__new__
 """Creates a named tuple without the Python call of its constructor."""
 
-_BY_VERSION = -1
-_LINKS: dict[str, tuple[int, int]] = {
-    "null": (4, _BY_VERSION),
-    "ethernet": (14, 12),
-    "raw": (0, _BY_VERSION),
-    "loop": (4, _BY_VERSION),
-    "linux_sll": (16, 14),
-    "ipv4": (0, _BY_VERSION),
-    "linux_sll2": (20, 0),
-}
-"""The offsets of the network header and of the ethertype (if any), by link type."""
+_BY_VERSION = link_layers.BY_VERSION
 _IPV4_HEADERS = struct.Struct(">BxHHHxB2x12sIIBBH").unpack_from
 """IPv4 and TCP: version, total length, identification, fragment bits, protocol, key, then as with IPv6."""
 _IPV6_HEADERS = struct.Struct(">BxxxHBx36sIIBBH").unpack_from
@@ -205,8 +195,8 @@ class FastPath:
         """Process the packets of a block into a batch, and return the index of the first unprocessed packet."""
         slow = self._slow
         begin, end = block.begin, block.end
-        link = LINK_TYPES.get(block.link_type, "")
-        network, type_at = _LINKS.get(link, (len(block.buffer), _BY_VERSION))
+        link = link_layers.LINK_TYPES.get(block.link_type, "")
+        network, type_at = link_layers.OFFSETS.get(link, (len(block.buffer), _BY_VERSION))
         least = network + _IPV4_HEADER + _TCP_HEADER
         data = block.buffer
         self._data = data

@@ -23,6 +23,17 @@ LINK_TYPES: dict[int, str] = {
     276: "linux_sll2",
 }
 """The supported LINKTYPE_ numbers. Some systems write 12 or 14 for raw IP."""
+BY_VERSION = -1
+OFFSETS: dict[str, tuple[int, int]] = {
+    "null": (4, BY_VERSION),
+    "ethernet": (14, 12),
+    "raw": (0, BY_VERSION),
+    "loop": (4, BY_VERSION),
+    "linux_sll": (16, 14),
+    "ipv4": (0, BY_VERSION),
+    "linux_sll2": (20, 0),
+}
+"""The offsets of the network header and of the ethertype (if any), by link type."""
 
 Network = tuple[int, int]
 """The offset of a header, and its ethertype."""

@@ -22,3 +22,15 @@ def test_reading_beyond_the_end_is_an_error() -> None:
     for read, size in ((octets.u32be, 4), (octets.u64be, 8), (octets.u32le, 4), (octets.u64le, 8)):
         with pytest.raises(IndexError):
             read(bytes(size), 1)
+
+
+def test_the_word_sum_is_that_of_rfc_1071() -> None:
+    example = bytes.fromhex("ff 0001 f203 f4f5 f6f7")  # section 3, after one more byte
+    assert octets.word_sum(example, 1, 8) == 0xDDF2
+    assert octets.word_sum(example, 1, 3) == 0x0001 + 0xF200
+
+
+@pytest.mark.parametrize(("to", "at", "size"), [(3, 0, 2), (0, 3, 2), (-1, 0, 1), (0, -1, 1), (0, 0, -1)])
+def test_copying_beyond_an_end_is_an_error(to: int, at: int, size: int) -> None:
+    with pytest.raises(IndexError):
+        octets.copy(bytearray(4), to, bytes(4), at, size)

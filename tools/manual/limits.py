@@ -181,7 +181,7 @@ LIMITS = {
         Limit("nested headers", "anonymous.packets:_MAX_HEADERS", _count, "the rest of the packet is zeroed"),
         Limit(
             "out-of-order data of all TCP streams",
-            "anonymous.streams:_MAX_PENDING",
+            "anonymous.positions:_MAX_PENDING",
             _size,
             "the missing bytes become a gap",
         ),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from raft_dissect.anonymous.packets import rewrite
+from raft_dissect.anonymous.packets import no_payload, rewrite
 from raft_dissect.capture.interfaces.ring_scan import RingColumns
 from raft_dissect.recorder.redaction.flows import Flow
 from raft_dissect.recorder.redaction.names import Unchanged
@@ -48,7 +48,7 @@ class Redactor:
         """Return the redacted bytes of a packet, with the same captured length."""
         segment, data = decode_segment(packet), packet.data
         if not isinstance(segment, Segment):
-            return rewrite(packet, Unchanged(), lambda _part, _packet: b"")
+            return rewrite(packet, Unchanged(), no_payload)
         checksum, payload = segment.tcp + _CHECKSUM, segment.tcp + (data[segment.tcp + 12] >> 4) * 4
         kept = self._payload(segment) if segment.length or segment.flags & (SYN | FIN | RST) else b""
         return (data[:checksum] + b"\0\0" + data[checksum + 2 : payload] + kept).ljust(len(data), b"\0")[: len(data)]

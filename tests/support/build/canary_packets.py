@@ -190,6 +190,7 @@ def _transport(secret: Canaries) -> Iterator[bytes]:
     ):
         yield _frame(secret, IPV4, _v4(secret, 6, _tcp(options=options)))
     yield _frame(secret, IPV4, _v4(secret, 6, _tcp(secret.blob("payload of a reset"), flags=RST)))
+    yield _frame(secret, IPV4, _v4(secret, 6, _tcp()) + secret.blob("Ethernet trailer after TCP"))
 
 
 def _connection(secret: Canaries) -> Connection:
@@ -275,6 +276,7 @@ def _raft(secret: Canaries, writes: list[canary_sql.Statement], connection: Conn
     for index, (type_, data) in enumerate(entries):
         header = struct.pack("<6QB3sI", 2, index, 2, index, 1, 2, type_, b"\1\2\3", len(data))
         sent.append(_message(table.APPEND_ENTRIES, header + secret.blob("trailer", 8), data))
+    sent.append(_message(table.APPEND_ENTRIES, struct.pack("<5Q", 2, 1, 2, 1, 0) + secret.blob("heartbeat trailer", 8)))
     sent.append(_message(table.APPEND_ENTRIES, struct.pack("<5Q", 2, 1, 2, 1, 0) + secret.blob("long trailer", 24)))
     head = struct.pack("<5Q", 2, 50, 2, 1, len(configuration)) + configuration + struct.pack("<Q", len(snapshot))
     sent.append(_message(table.INSTALL_SNAPSHOT, head + secret.blob("snapshot trailer", 8), snapshot))

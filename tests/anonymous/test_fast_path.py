@@ -1,0 +1,113 @@
+"""Blocks of packets, which take the fast path, are anonymized to the same bytes as single packets."""
+
+from __future__ import annotations
+
+import random
+import struct
+from itertools import groupby
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect.anonymous import Anonymizer, identifiers, payloads, pseudonyms
+from raft_dissect.streams.checksum import checksum
+from raft_dissect.values import Packet
+from raft_dissect.values.batches import PacketBlock
+from raft_dissect.wire import table
+from tests.support import captures
+from tests.support.build import canary_packets
+from tests.support.build.canaries import Canaries
+from tests.support.build.capture_files import read
+from tests.support.build.packets import ACK, ETHERNET, LINKS, Address, Connection, capture, ethernet, ipv4, ipv6, tcp
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Sequence
+    from pathlib import Path
+
+STAMPS = b"\1\1\x08\x0a" + bytes(range(1, 9))
+
+
+def anonymized(items: Sequence[Packet | PacketBlock]) -> list[Packet]:
+    """The result with a fixed key."""
+    chance = random.Random(0)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(pseudonyms, "_RANDOM", chance)
+        for module in (identifiers, payloads, pseudonyms):
+            patch.setattr(module, "token_bytes", lambda size=32: chance.randbytes(size))
+        anonymizer = Anonymizer()
+        for item in items:
+            anonymizer.scan(item)
+        anonymizer.finish()
+        rewritten = anonymizer.rewritten(items)
+        return [packet for item in rewritten for packet in (item if isinstance(item, PacketBlock) else [item])]
+
+
+def assert_same(packets: Sequence[Packet]) -> None:
+    packets = [packet._replace(frame=frame) for frame, packet in enumerate(packets, 1)]
+    runs = groupby(packets, lambda packet: (packet.link_type, packet.frame // 200))
+    assert anonymized([captures.block(list(run)) for _, run in runs]) == anonymized(packets)
+
+
+@pytest.mark.parametrize("file", ["s1-canon-0.18.1.pcap", "s1-mid-cowsql-0.22.1.mid.pcap", "dq1-dqlite-1.18.6.pcap"])
+def test_real_traffic(file: str) -> None:
+    assert_same(captures.packets(file)[:1000])
+
+
+def test_the_capture_with_canaries(tmp_path: Path) -> None:
+    (tmp_path / "capture").write_bytes(canary_packets.pcapng(Canaries(0)))
+    assert_same([item for item in read(tmp_path / "capture") if isinstance(item, Packet)])
+
+
+def test_entries_after_the_sample(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raft_dissect.anonymous.streams.SAMPLES", 0)
+    chance, connection = random.Random(0), Connection()
+    stream = struct.pack("<3Q16s", 1, 1, 16, b"10.0.0.1:9001")
+    frames = [*connection.opening(), connection.data(0, stream)]
+    for index in range(0, 60, 3):
+        sizes = [chance.choice((0, 8, 24)) for _ in range(chance.randrange(4))]
+        header = struct.pack("<5Q", 2, index, 2, index, len(sizes))
+        header += b"".join(struct.pack("<QB3sI", 2, table.COMMAND, chance.randbytes(3), size) for size in sizes)
+        header += chance.randbytes(8)
+        message = struct.pack("<QQ", table.APPEND_ENTRIES, len(header)) + header + chance.randbytes(sum(sizes))
+        frames.append(connection.data(len(stream), message))
+        stream += message
+    assert len(captures.run(capture(frames)).messages) == 20
+    assert_same(capture(frames))
+
+
+def _v4(segment: bytes, protocol: int = 6) -> bytes:
+    return ipv4("10.0.0.1", "10.0.0.2", segment, protocol)
+
+
+def _v6(segment: bytes, protocol: int = 6) -> bytes:
+    return ipv6("fd00::1", "fd00::2", segment, protocol)
+
+
+def _vxlan(network: bytes) -> bytes:
+    frame = ethernet(network)
+    return struct.pack(">4H", 50000, 4789, 16 + len(frame), 0x1234) + b"\x08\0\0\0\0\0\7\0" + frame
+
+
+WRAPPERS: dict[str, tuple[int, Callable[[bytes], bytes]]] = {
+    **{f"link {link}": (link, lambda segment, wrap=wrap: wrap(_v4(segment))) for link, wrap in LINKS.items()},
+    "IPv6": (ETHERNET, lambda segment: ethernet(_v6(segment))),
+    "VLAN": (ETHERNET, lambda segment: ethernet(_v4(segment), b"\x81\0\0\7")),
+    "VXLAN": (ETHERNET, lambda segment: ethernet(_v4(_vxlan(_v6(segment)), 17))),
+    "VXLAN over IPv6": (ETHERNET, lambda segment: ethernet(_v6(_vxlan(_v4(segment)), 17))),
+}
+
+
+def _changed(frame: bytes, chance: random.Random) -> Iterator[bytes]:
+    """The frame, and copies with one bit or byte changed at each offset."""
+    yield frame
+    for at, byte in enumerate(frame):
+        for value in (byte ^ 1 << chance.randrange(8), 0):
+            yield frame[:at] + bytes([value]) + frame[at + 1 :]
+
+
+@pytest.mark.parametrize(("link", "wrap"), WRAPPERS.values(), ids=list(WRAPPERS))
+def test_any_change_in_a_header(link: int, wrap: Callable[[bytes], bytes]) -> None:
+    segment = tcp(Address("", 50000), Address("", 9001), 1, 1, ACK, b"\x17\3\3\0\2no", STAMPS)
+    pseudo_header = _v4(b"")[12:] + struct.pack(">HH", 6, len(segment))
+    segment = segment[:16] + checksum(pseudo_header + segment) + segment[18:]
+    assert_same(capture(_changed(wrap(segment) + b"padding", random.Random(0)), link=link))
