@@ -27,10 +27,10 @@ class Writer:
         self.clock = clock
         self.several = several
         """Whether there are several files, so that a frame number needs a file number."""
-        self._names = names
+        self.names = names
 
     def server(self, name: ServerName) -> str:
-        return self._names.short(name)
+        return self.names.short(name)
 
     def servers(self, names: Iterable[ServerName]) -> str:
         """Return the names of several servers, sorted by id and then by host."""
@@ -38,7 +38,7 @@ class Writer:
         return ", ".join(map(self.server, ordered)) or self.nothing
 
     def named(self, text: str) -> str:
-        return self._names.named(text)
+        return self.names.named(text)
 
     def time(self, place: Place | int | None, digits: int = 3) -> str:
         """Format the time of day of a packet, or of nanoseconds since the epoch."""

@@ -87,7 +87,7 @@ def test_headings_name_their_cluster_and_are_in_its_part(browser: Browser) -> No
         assert all(heading.startswith(f"Cluster {number}: ") for heading in headings[1:])
     findings = texts(browser, ".finding p:first-child")
     assert findings
-    assert all(re.match(r"(problem|warning|note)Cluster [12]: ", text) for text in findings)
+    assert all(re.match(r"(problem|warning|note) (ongoing )?Cluster [12]: ", text) for text in findings)
 
 
 def test_each_cluster_is_drawn_with_its_own_leaders_and_messages_only(browser: Browser) -> None:

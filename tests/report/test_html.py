@@ -30,7 +30,7 @@ from raft_dissect.report.html import Watched, Watcher, html_page
 from raft_dissect.report.html.context import Context
 from raft_dissect.report.html.excerpt import Excerpt, Sighting
 from raft_dissect.report.html.lanes import lanes
-from raft_dissect.report.html.scale import TimeScale
+from raft_dissect.report.html.scale import LAYOUTS, TimeScale
 from raft_dissect.report.names import names_in
 from raft_dissect.report.times import Clock
 from raft_dissect.results.model import CaptureFacts, Report
@@ -211,7 +211,8 @@ def assert_readable(browser: Browser) -> None:
         for number in range(len(browser.boxes(f"svg.{kind}"))):
             browser.run(
                 "document.querySelectorAll('.tested').forEach(e => e.classList.remove('tested'));"
-                "document.querySelectorAll('svg.' + arguments[0])[arguments[1]].classList.add('tested')",
+                "document.querySelectorAll('figure:not(.narrow) svg.' + arguments[0])[arguments[1]]"
+                ".classList.add('tested')",
                 kind,
                 number,
             )
@@ -409,7 +410,7 @@ def test_many_events_stay_readable_and_small(browser: Browser, tmp_path: Path) -
     assert len(browser.boxes("svg.timeline *")) < 10_000
     marks = sorted(browser.boxes("svg.timeline use, svg.timeline .crowd"), key=lambda box: box.top)
     assert overlapping(marks) == []
-    caption = browser.run("return document.querySelector('#timeline figcaption').innerText")
+    caption = browser.run("return document.querySelector('#timeline .wide figcaption').innerText")
     assert re.search(r"[\d,]{6} overlapping events are grouped", caption)
     counted = sum(int(box.text) for box in browser.boxes("svg.timeline g:not(.lane) > a > .count, .row .count"))
     assert counted == 5000  # all gaps
@@ -423,7 +424,7 @@ def test_repeated_candidacies_are_not_drawn_as_continuous(tmp_path: Path) -> Non
     )
     facts = cluster(servers=(server(1), server(2), server(3)), elections=rounds)
     page = write(tmp_path / "page.html", report(facts, 86_400)).read_text()
-    assert re.findall('fill-opacity="([^"]*)" class="candidate"', page) == ["0.2"]
+    assert re.findall('fill-opacity="([^"]*)" class="candidate"', page) == ["0.2"] * len(LAYOUTS)
 
 
 def test_elections_of_a_timeline_take_little_memory() -> None:
@@ -459,13 +460,12 @@ def test_alternating_leaders_are_not_drawn_as_continuous(tmp_path: Path) -> None
     )
     facts = cluster(servers=(server(1), server(2), server(3)), leaders=leaders)
     page = write(tmp_path / "page.html", report(facts, 36_000)).read_text()
-    assert re.findall('fill-opacity="([^"]*)" class="leader"', page) == ["0.3"] * 3
+    assert re.findall('fill-opacity="([^"]*)" class="leader"', page) == ["0.3"] * 3 * len(LAYOUTS)
 
 
 def test_a_report_without_raft_gives_a_page(browser: Browser, tmp_path: Path) -> None:
-    page = tmp_path / "page.html"
-    assert run("report", "--html", str(page), "tls13-cowsql-0.22.1.pcap").code == 0
-    browser.open(page)
+    browser.open(write(tmp_path / "page.html", report(cluster(), 10)._replace(clusters=())))
+    assert browser.box(".verdict b").text == "Health unknown"
     assert "No Raft traffic was found" in browser.run("return document.body.innerText")
     assert browser.complaints() == []
 

@@ -7,8 +7,9 @@ from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-from raft_dissect.diagnosis.kinds import is_ongoing
+from raft_dissect.diagnosis.words import capital
 from raft_dissect.events.kinds import Restart
+from raft_dissect.report.findings import is_open, open_effects
 from raft_dissect.report.formatters import link_fault
 from raft_dissect.report.html.presence import merge_intervals
 from raft_dissect.report.words import ABSENCES, ELECTION_CAUSES, REASONS
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.cluster.facts import Election, Refusal, ServerFact, ServerName, Snapshot
-    from raft_dissect.diagnosis import Finding
+    from raft_dissect.diagnosis.findings import Effect, Finding, Severity
     from raft_dissect.report.html.context import Context
     from raft_dissect.report.html.presence import Interval
     from raft_dissect.values import Place
@@ -71,6 +72,8 @@ class Stretch(NamedTuple):
     words: Callable[[Any], str] = str
     term: int | None = None
     """The term, if this stretch is a period of leadership."""
+    severity: Severity | None = None
+    """The severity, if this stretch is a finding."""
 
     @property
     def seconds(self) -> float:
@@ -302,20 +305,23 @@ def _add_faults(made: Mapping[ServerName, Lane], facts: ClusterFacts, context: C
 
 
 def finding_stretches(findings: Sequence[Finding], context: Context, last_ns: int) -> list[Stretch]:
-    """Return a stretch for each warning or problem that has evidence, from its first packet until it ended."""
+    """Return a stretch for each warning or problem that has evidence, from its first packet until it ended.
+
+    An effect that outlasts its cause gets a stretch of its own.
+    """
     found = []
     for finding in findings:
         if finding.evidence and finding.severity != "note":
-            first = min(finding.evidence)
-            until_ns = last_ns if is_ongoing(finding) else (finding.ended or max(finding.evidence)).time_ns
-            found.append(
-                Stretch(first.time_ns, max(until_ns, first.time_ns), finding, first, partial(_finding, context))
-            )
+            until_ns = last_ns if is_open(finding) else (finding.ended or max(finding.evidence)).time_ns
+            found.append(_finding_stretch(finding, until_ns, context))
+            found += (_finding_stretch(effect, last_ns, context) for effect in open_effects(finding) if effect.evidence)
     return found
 
 
-def _finding(context: Context, finding: Finding) -> str:
-    return f"{finding.severity}: {context.named(finding.text)}"
+def _finding_stretch(finding: Finding | Effect, until_ns: int, context: Context) -> Stretch:
+    first = min(finding.evidence)
+    text = capital(context.named(finding.summary or finding.text))
+    return Stretch(first.time_ns, max(until_ns, first.time_ns), text, first, severity=finding.severity)
 
 
 def links(facts: ClusterFacts, context: Context) -> list[Link]:

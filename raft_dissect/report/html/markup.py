@@ -8,14 +8,15 @@ from xml.etree.ElementTree import Element, tostring
 from raft_dissect.util.escape import escaped, visible
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator
 
     from raft_dissect.report.html.context import Context
+    from raft_dissect.report.html.scale import Layout
 
 Child = Element | str | None
 Value = str | float | None
 WIDTH = 1200
-"""Width of every drawing, in pixels."""
+"""Width of a drawing on a large screen, in pixels."""
 
 
 def element(tag: str, *children: Child, **attributes: Value) -> Element:
@@ -41,6 +42,11 @@ def append(parent: Element, children: Iterable[Child]) -> None:
             parent.append(child)
 
 
+def with_code(text: str) -> Iterator[Element | str]:
+    """Split a text at backticks, and wrap the commands between them in `code` elements."""
+    return (element("code", part) if number % 2 else part for number, part in enumerate(text.split("`")))
+
+
 def figure(
     class_: str,
     title: str,
@@ -49,22 +55,27 @@ def figure(
     captions: Iterable[Element | str],
     context: Context,
     description: str = "",
+    layout: Layout | None = None,
 ) -> Element:
-    """Return an SVG drawing with captions. The last word of `class_` must be unique within its cluster."""
-    key = class_.rpartition(" ")[2]
+    """Return an SVG drawing with captions. The last word of `class_` must be unique within its cluster and layout.
+
+    A drawing without a `layout` is shown on every screen, and scrolls on a narrow one.
+    """
+    screen, width = (None, WIDTH) if layout is None else (layout.name, layout.width)
+    key = "-".join(filter(None, (class_.rpartition(" ")[2], screen)))
     name, about = context.id(f"{key}-title"), context.id(f"{key}-description")
     drawing = element(
         "svg",
         element("title", title, id=name),
         element("desc", description, id=about) if description else None,
         *parts,
-        viewBox=f"0 0 {WIDTH} {height}",
+        viewBox=f"0 0 {width} {height}",
         role="group",
         aria_labelledby=f"{name} {about}" if description else name,
         class_=f"drawing {class_}",
     )
     below = (element("p", caption) if isinstance(caption, str) else caption for caption in captions)
-    return element("figure", element("div", drawing, class_="scroll"), element("figcaption", *below))
+    return element("figure", element("div", drawing, class_="scroll"), element("figcaption", *below), class_=screen)
 
 
 def raw(tag: str, content: str) -> Element:

@@ -1,4 +1,4 @@
-"""Assembles the page: status and findings first, then the timeline and plots, then the tables."""
+"""Assembles the page: the verdict and the findings first, then the timeline and plots, then the tables."""
 
 from __future__ import annotations
 
@@ -8,17 +8,20 @@ from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.diagnosis.kinds import explain_command
-from raft_dissect.report.html.context import NOTHING, Context
+from raft_dissect.diagnosis.words import capital
+from raft_dissect.report.findings import findings_and_notes, without_findings
+from raft_dissect.report.html.context import Context
 from raft_dissect.report.html.ladder import MessageLadder
-from raft_dissect.report.html.markup import element, raw, serialized
+from raft_dissect.report.html.lanes import finding_stretches, lanes
+from raft_dissect.report.html.markup import element, raw, serialized, with_code
 from raft_dissect.report.html.plots import plots
-from raft_dissect.report.html.scale import TimeScale
+from raft_dissect.report.html.scale import LAYOUTS
 from raft_dissect.report.html.style import SCRIPT, STYLE
+from raft_dissect.report.html.summary import finding_item, members, verdict
 from raft_dissect.report.html.tables import TablePart, Tables, missing, table
-from raft_dissect.report.html.timeline import LEFT, RIGHT, Timeline, definitions
+from raft_dissect.report.html.timeline import History, Timeline, definitions
 from raft_dissect.report.names import addresses_of, names_in
-from raft_dissect.report.text.status import status
-from raft_dissect.report.words import SKIPPED, about_wrappers, losses, other_connections
+from raft_dissect.report.words import SKIPPED, about_tls, about_wrappers, losses, other_connections
 from raft_dissect.results.condition import conditions
 from raft_dissect.util.units import counted, duration, size
 
@@ -27,13 +30,11 @@ if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
     from raft_dissect.cluster import ClusterFacts
-    from raft_dissect.diagnosis.findings import Finding
     from raft_dissect.report.html.watching import Watched
     from raft_dissect.report.times import Clock
+    from raft_dissect.results.condition import Condition
     from raft_dissect.results.model import CaptureFacts, Report
 
-_MAX_EVIDENCE = 12
-"""Maximum number of frames listed per finding."""
 _ESTIMATE = (
     "The Raft messages are encrypted. Roles are estimated from the sizes and timing of TLS records, and faults from "
     "TCP, ARP and ICMP."
@@ -79,6 +80,7 @@ class _ClusterPart(NamedTuple):
 
     number: int
     facts: ClusterFacts
+    condition: Condition
     watched: Watched | None
     """None for an estimated cluster, which has no messages."""
     context: Context
@@ -99,9 +101,8 @@ class _Page:
             own = context.within(f"cluster-{number}-") if several else context
             # Build the tables first: they register the anchors to which the drawings link.
             tables = list(Tables(facts, own).sections())
-            self._clusters.append(
-                _ClusterPart(number, facts, seen, own, f"Cluster {number}: " if several else "", tables)
-            )
+            title = f"Cluster {number}: " if several else ""
+            self._clusters.append(_ClusterPart(number, facts, self._conditions[number - 1], seen, own, title, tables))
 
     def head(self) -> Element:
         files = ", ".join(self._report.capture.files) or "a capture"
@@ -118,30 +119,34 @@ class _Page:
 
     def body(self) -> Iterator[Element]:
         yield definitions()
-        main = element("main")
         gaps = list(missing(self._report.capture, self._context))
         parts = [[*self._drawings(cluster), *cluster.tables] for cluster in self._clusters]
-        yield element("header", *self._title(), self._navigation(parts))
-        main.extend(self._findings())
-        for cluster, sections in zip(self._clusters, parts, strict=True):
-            content = [
-                element(
-                    "section",
-                    element("h2", f"{cluster.title}{title}"),
-                    *content,
-                    id=cluster.context.id(key),
-                )
-                for key, title, content in sections
-            ]
-            if len(parts) == 1:
-                main.extend(content)
-                continue
-            name = element("h2", f"Cluster {cluster.number} of {len(parts)}", class_="cluster")
-            main.append(element("section", name, self._tiles(cluster.facts), *content, id=f"cluster-{cluster.number}"))
+        yield element("header", *self._title(), *self._verdicts())
+        main = element("main", self._findings(), *self._cluster_sections(parts))
         main.append(element("section", element("h2", "Capture"), *self._capture(self._report.capture), id="capture"))
         main.append(element("section", element("h2", "Missing data"), *gaps, id="missing"))
         yield main
         yield raw("script", SCRIPT)
+
+    def _cluster_sections(self, parts: Sequence[Sequence[TablePart]]) -> Iterator[Element]:
+        """Yield the navigation and each cluster's `parts`. A single cluster's timeline comes first."""
+        navigation = self._navigation(parts)
+        if len(parts) == 1:
+            (only,) = self._clusters
+            timeline, *others = _sections(only, parts[0])
+            overview = element("section", element("h2", "Overview"), _tiles(only.facts), navigation, id="overview")
+            yield from (timeline, overview, *others)
+            return
+        yield navigation
+        for cluster, own in zip(self._clusters, parts, strict=True):
+            yield element(
+                "section",
+                element("h2", f"Cluster {cluster.number} of {len(parts)}", class_="cluster"),
+                *members(cluster.condition, cluster.context),
+                _tiles(cluster.facts),
+                *_sections(cluster, own),
+                id=f"cluster-{cluster.number}",
+            )
 
     # Header
 
@@ -155,41 +160,25 @@ class _Page:
             seconds = (capture.last_ns - capture.first_ns) / 1e9
             lead += f", {duration(seconds)} from {context.clock.day(capture.first_ns)}"
         yield element("p", lead, class_="lead")
-        for cluster in self._clusters:
-            which = f"Cluster {cluster.number}: " if number > 1 else ""
-            condition = self._conditions[cluster.number - 1]
-            yield element("p", which + status(cluster.facts, condition, cluster.context), class_="status")
-        if not self._report.clusters:
-            others = other_connections(capture.other_streams, capture.tls_ports)
-            clear = " in plaintext" if capture.tls_ports else ""
-            yield element("p", f"No Raft traffic was found{clear}{others}{about_wrappers(capture.wrappers)}.")
-        if len(self._clusters) == 1:
-            yield self._tiles(self._clusters[0].facts)
-        elif self._clusters:
-            yield element("ul", *(self._cluster_link(cluster) for cluster in self._clusters), class_="clusters")
 
-    def _cluster_link(self, cluster: _ClusterPart) -> Element:
-        """Return a list item that links to a cluster and names its servers."""
-        link = element("a", f"Cluster {cluster.number}", href=f"#cluster-{cluster.number}")
-        names = (
-            f"{self._context.server(server.name)} ({addresses_of(server)[-1]})"
-            if addresses_of(server)
-            else self._context.server(server.name)
-            for server in cluster.facts.servers
-        )
-        return element("li", link, f": {counted(len(cluster.facts.servers), 'server')}, {', '.join(names)}")
-
-    def _tiles(self, facts: ClusterFacts) -> Element:
-        tiles = _estimated_tiles(facts) if facts.estimated else _decoded_tiles(facts)
-        items = (element("li", element("b", value), element("span", text), class_="tile") for value, text in tiles)
-        return element("ul", *items, class_="tiles", aria_label="At a glance")
+    def _verdicts(self) -> Iterator[Element]:
+        """Yield each cluster's verdict. With several clusters, each member table is in its cluster's section."""
+        if not self._clusters:
+            yield verdict(None, self._conditions[0], self._context)
+        elif len(self._clusters) == 1:
+            (only,) = self._clusters
+            yield verdict(only.facts, only.condition, only.context)
+            yield from members(only.condition, only.context)
+        else:
+            for cluster in self._clusters:
+                yield verdict(cluster.facts, cluster.condition, cluster.context, _cluster_link(cluster))
 
     def _navigation(self, parts: Sequence[Sequence[TablePart]]) -> Element:
         def links(*targets: tuple[str, str]) -> Element:
             items = (element("li", element("a", text, href=f"#{key}")) for key, text in targets)
             return element("ul", *items)
 
-        begin, end = ("findings", "Findings"), (("capture", "Capture"), ("missing", "Missing data"))
+        end = (("capture", "Capture"), ("missing", "Missing data"))
         own = [
             [(cluster.context.id(section.key), section.title) for section in sections]
             for cluster, sections in zip(self._clusters, parts, strict=True)
@@ -199,56 +188,53 @@ class _Page:
             element("div", element("a", f"Cluster {number}", href=f"#cluster-{number}"), links(*targets))
             for number, targets in enumerate(several, start=1)
         )
-        return element("nav", links(begin, *chain(*only), *end), *clusters, aria_label="Sections")
+        return element("nav", *clusters, links(*chain(*only), *end), aria_label="Sections")
 
     # Findings
 
-    def _findings(self) -> Iterator[Element]:
-        findings = self._report.root_causes
-        content = element("p", "No findings.")
-        if findings:
-            content = element("ol", *(self._finding(finding) for finding in findings), class_="findings")
-        command = explain_command(findings)
-        steps = element("p", "Troubleshooting: ", element("code", command)) if command else None
-        yield element("section", element("h2", "Findings"), content, steps, id="findings")
-
-    def _finding(self, finding: Finding) -> Element:
-        evidence = [self._context.frame_filter(place) for place in finding.evidence[:_MAX_EVIDENCE] if place.frame]
-        more = len(finding.evidence) - _MAX_EVIDENCE
-        named = self._context.named
-        before = self._clusters[finding.cluster].title if self._clusters else ""
-        since = f"At {self._context.time(finding.evidence[0])}" if finding.evidence else None
-        seen = (": ", *evidence, f"and {more:,} more" if more > 0 else None) if evidence else ()
-        return element(
-            "li",
-            element("p", element("span", finding.severity, class_="severity"), before + named(finding.text)),
-            element("p", *_with_code(named(finding.advice)), class_="advice") if finding.advice else None,
-            *(element("p", f"Related: {named(effect.text)}", class_="advice") for effect in finding.effects),
-            element("p", since, *seen, class_="evidence") if since else None,
-            class_=f"finding {finding.severity}",
-        )
+    def _findings(self) -> Element:
+        findings, notes = findings_and_notes(self._report)
+        capture, context = self._report.capture, self._context
+        titles = [cluster.title for cluster in self._clusters] or [""]
+        items = [finding_item(finding, titles[finding.cluster], context) for finding in findings]
+        content = [
+            element("ol", *items, class_="findings") if items else element("p", without_findings(self._conditions))
+        ]
+        if command := explain_command(findings):
+            content.append(element("p", "Troubleshooting: ", element("code", command)))
+        remarks = [context.named(note.text) for note in notes]
+        if self._report.estimated and not self._report.clusters:
+            remarks += [f"{capital(about_tls(capture.tls_ports))}."] if capture.tls_ports else []
+        elif not self._report.clusters:
+            others = other_connections(capture.other_streams, capture.tls_ports)
+            clear = " in plaintext" if capture.tls_ports else ""
+            remarks.append(f"No Raft traffic was found{clear}{others}{about_wrappers(capture.wrappers)}.")
+        content += (element("p", *with_code(remark), class_="note") for remark in remarks)
+        return element("section", element("h2", "Findings"), *content, id="findings")
 
     # Drawings
 
     def _drawings(self, cluster: _ClusterPart) -> Iterator[TablePart]:
         capture, context, facts = self._report.capture, cluster.context, cluster.facts
         first, last = capture.first_ns or 0, capture.last_ns or 0
-        scale = TimeScale(first, last, LEFT, RIGHT)
         watched = cluster.watched
         findings = [finding for finding in self._report.root_causes if finding.cluster == cluster.number - 1]
         diagnostics, presence = (losses(capture)[1], {}) if watched is None else (watched.diagnostics, watched.presence)
-        timeline = Timeline(facts, findings, diagnostics, presence, context, scale)
+        history = History(
+            facts,
+            lanes(facts, presence, context, last),
+            finding_stretches(findings, context, last),
+            diagnostics,
+        )
         caption = (
             f"Time zone: {context.clock.day(first)[20:] or 'local'}. "
-            f"{_ESTIMATE if facts.estimated else 'Votes are drawn at the time of the request.'} "
-            "Hover over an item for details, or click it to jump to its table row."
+            f"{_ESTIMATE if facts.estimated else 'Votes are drawn at the time of the request.'}"
         )
-        yield TablePart(
-            "timeline", "Timeline (estimated)" if facts.estimated else "Timeline", [timeline.figure([caption])]
-        )
+        figures = [Timeline(history, context, layout, first, last).figure(caption) for layout in LAYOUTS]
+        yield TablePart("timeline", "Timeline (estimated)" if facts.estimated else "Timeline", figures)
         if watched is None:
             return
-        drawn = list(plots(facts, context, scale))
+        drawn = list(plots(facts, context, first, last))
         if drawn:
             yield TablePart("plots", "Plots", drawn)
         yield from self._ladder(cluster, watched)
@@ -282,9 +268,23 @@ class _Page:
         yield table(("item", "#count"), numbers, "Capture statistics")
 
 
-def _with_code(text: str) -> Iterator[Element | str]:
-    """Split a text at backticks, and wrap the commands between them in `code` elements."""
-    return (element("code", part) if number % 2 else part for number, part in enumerate(text.split("`")))
+def _cluster_link(cluster: _ClusterPart) -> Element:
+    """Return a link to a cluster's section, which names an address by which to recognize the cluster."""
+    addresses = [address for server in cluster.facts.servers for address in addresses_of(server)[-1:]]
+    where = "".join(f" ({address})" for address in addresses[:1])
+    return element("a", f"Cluster {cluster.number}{where}", href=f"#cluster-{cluster.number}")
+
+
+def _sections(cluster: _ClusterPart, parts: Sequence[TablePart]) -> Iterator[Element]:
+    for key, title, content in parts:
+        yield element("section", element("h2", f"{cluster.title}{title}"), *content, id=cluster.context.id(key))
+
+
+def _tiles(facts: ClusterFacts) -> Element:
+    """Return a cluster's key figures, except those that are zero."""
+    tiles = _estimated_tiles(facts) if facts.estimated else _decoded_tiles(facts)
+    items = (element("li", element("b", value), element("span", text), class_="tile") for value, text in tiles if value)
+    return element("ul", *items, class_="tiles", aria_label="At a glance")
 
 
 def _decoded_tiles(facts: ClusterFacts) -> list[tuple[str, str]]:
@@ -292,10 +292,11 @@ def _decoded_tiles(facts: ClusterFacts) -> list[tuple[str, str]]:
     votes = sum(not election.pre_vote for election in facts.elections)
     return [
         _tile(len(facts.servers), "server"),
-        (f"{min(terms)} to {max(terms)}" if terms and min(terms) < max(terms) else str(*terms[:1]) or NOTHING, "terms"),
+        (f"{min(terms)} to {max(terms)}", "terms") if len(set(terms)) > 1 else (str(*terms[:1]), "term"),
         _tile(len(facts.leaders), "leadership period"),
         _leaderless_tile(facts),
-        _tile(votes, "election", f", and {counted(len(facts.elections) - votes, 'pre-vote')}"),
+        _tile(votes, "election"),
+        _tile(len(facts.elections) - votes, "pre-vote"),
         _tile(len(facts.rejections), "rejection"),
         _tile(len(facts.snapshots), "snapshot"),
         _tile(len(facts.transfers), "transfer"),
@@ -306,19 +307,17 @@ def _estimated_tiles(facts: ClusterFacts) -> list[tuple[str, str]]:
     return [
         _tile(len(facts.servers), "server", " seen"),
         _tile(len(facts.leaders), "leadership period", " (estimated)"),
-        *([_leaderless_tile(facts)] if facts.leaderless else []),
+        _leaderless_tile(facts),
         _tile(len({absence.server for absence in facts.absences}), "server", " with outages"),
         _tile(len(facts.link_faults), "link fault"),
     ]
 
 
 def _leaderless_tile(facts: ClusterFacts) -> tuple[str, str]:
-    durations = [interval.seconds for interval in facts.leaderless] or [0.0]
-    return duration(sum(durations)) if any(
-        durations
-    ) else "0 s", f"without a leader, longest {duration(max(durations))}"
+    seconds = sum(interval.seconds for interval in facts.leaderless)
+    return duration(seconds) if seconds else "", "without a leader"
 
 
 def _tile(count: int, noun: str, more: str = "") -> tuple[str, str]:
     number, _, words = counted(count, noun).partition(" ")
-    return number, words + more
+    return number if count else "", words + more

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.report.html.markup import WIDTH, append, element, figure
-from raft_dissect.report.html.scale import LogScale, rounded_up
-from raft_dissect.report.html.timeline import LEFT, RIGHT, time_axis
+from raft_dissect.report.html.scale import LAYOUTS, LEFT, LogScale, TimeScale, rounded_up
+from raft_dissect.report.html.timeline import time_axis
 from raft_dissect.report.rates import leading_seconds, per_second, rate
 from raft_dissect.util.units import counted, duration, size
 
@@ -17,12 +17,14 @@ if TYPE_CHECKING:
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.cluster.facts import Lag, Leadership, ReplicationFact, ServerName
     from raft_dissect.report.html.context import Context
-    from raft_dissect.report.html.scale import TimeScale
+    from raft_dissect.report.html.scale import Layout
     from raft_dissect.util.percentiles import Spread
 
 _AXIS = 26
 _LAG = 64
 _LAG_GAP = 16
+_LAG_TICKS = 48
+"""The width of the labels on the lag's own axis."""
 _ROW = 24
 _MAX_PAIRS = 40
 """Maximum rows per plot."""
@@ -32,14 +34,18 @@ _BROKEN = 0.03
 """Points further apart than this fraction of the time axis are not connected."""
 
 
-def plots(facts: ClusterFacts, context: Context, scale: TimeScale) -> Iterator[Element]:
+def plots(facts: ClusterFacts, context: Context, first_ns: int, last_ns: int) -> Iterator[Element]:
+    """Yield the plots of a capture that lasts from `first_ns` to `last_ns`."""
     sending = [fact for fact in facts.replication if fact.requests]
     pairs = sending[:_MAX_PAIRS]
     if len(sending) > _MAX_PAIRS:
         text = f"Only the first {_MAX_PAIRS} of {len(sending)} leader-follower pairs are plotted."
         yield element("p", text, class_="note")
     if any(fact.lag for fact in pairs):
-        yield _lag(pairs, [server.name for server in facts.servers], context, scale)
+        servers = [server.name for server in facts.servers]
+        for layout in LAYOUTS:
+            scale = TimeScale(first_ns, last_ns, max(layout.left, _LAG_TICKS), layout.right)
+            yield _lag(pairs, servers, context, scale, layout)
     answers = [(fact, fact.ack_seconds, fact.network_seconds) for fact in pairs]
     text = "Response time of AppendEntries at the capture point. The diamond marks the network round-trip time."
     yield from _spreads("latency", "Acknowledgement latency", text, answers, context)
@@ -57,9 +63,15 @@ def plots(facts: ClusterFacts, context: Context, scale: TimeScale) -> Iterator[E
 
 
 def _figure(
-    key: str, name: str, drawn: Sequence[Element], height: float, captions: Sequence[str], context: Context
+    key: str,
+    name: str,
+    drawn: Sequence[Element],
+    height: float,
+    captions: Sequence[str],
+    context: Context,
+    layout: Layout | None = None,
 ) -> Element:
-    drawing = figure(f"plot {key}", name, drawn, height, captions, context)
+    drawing = figure(f"plot {key}", name, drawn, height, captions, context, layout=layout)
     drawing.insert(0, element("h3", name))
     return drawing
 
@@ -68,7 +80,7 @@ def _figure(
 
 
 def _lag(
-    pairs: Sequence[ReplicationFact], servers: Sequence[ServerName], context: Context, scale: TimeScale
+    pairs: Sequence[ReplicationFact], servers: Sequence[ServerName], context: Context, scale: TimeScale, layout: Layout
 ) -> Element:
     by_follower: dict[ServerName, list[Lag]] = {
         name: [] for name in servers if any(fact.follower == name and fact.lag for fact in pairs)
@@ -81,12 +93,18 @@ def _lag(
     drawn = [time_axis(scale, context, _AXIS, height - _AXIS - _LAG_GAP + 4)]
     for number, (follower, lags) in enumerate(by_follower.items()):
         bottom = _AXIS + number * (_LAG + _LAG_GAP) + _LAG
+        name = context.server(follower)
+        x, y, anchor = (
+            (LEFT - 44, bottom - 4, "end") if layout.has_margin else (scale.left, bottom - _LAG + 10, "start")
+        )
+        label = f"server {name}" if isinstance(follower, int) else name
+        drawn.append(element("text", label, x=x, y=y, text_anchor=anchor, class_="server"))
         drawn.append(_lag_row(follower, sorted(lags, key=lambda lag: lag.place), bottom, most, context, scale))
     captions = (
         "Maximum lag per interval: entries that the leader had sent to any follower, but that this one had not "
         "acknowledged. All rows use the same scale.",
     )
-    return _figure("lag", "Follower lag", drawn, height, captions, context)
+    return _figure("lag", "Follower lag", drawn, height, captions, context, layout)
 
 
 def _lag_row(
@@ -97,13 +115,16 @@ def _lag_row(
 
     name = context.server(follower)
     group = element("g", class_="lag-row", data_server=str(follower))
-    label = f"server {name}" if isinstance(follower, int) else name
-    append(group, [element("text", label, x=LEFT - 44, y=bottom - 4, text_anchor="end", class_="server")])
     for entries in (0.0, most):
         line = element(
-            "line", x1=LEFT, x2=RIGHT, y1=y(entries), y2=y(entries), class_="base" if not entries else "grid"
+            "line",
+            x1=scale.left,
+            x2=scale.right,
+            y1=y(entries),
+            y2=y(entries),
+            class_="base" if not entries else "grid",
         )
-        text = element("text", f"{entries:,.0f}", x=LEFT - 6, y=y(entries) + 4, text_anchor="end", class_="tick")
+        text = element("text", f"{entries:,.0f}", x=scale.left - 6, y=y(entries) + 4, text_anchor="end", class_="tick")
         append(group, [line, text])
     for run in _runs(lags, scale):
         points = [(scale(lag.place.time_ns), y(lag.entries)) for lag in run]

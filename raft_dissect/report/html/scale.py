@@ -5,11 +5,16 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.report.html.markup import WIDTH
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raft_dissect.report.times import Clock
 
+LEFT = 136
+RIGHT = 1184
+"""`LEFT` and `RIGHT` are the ends of the time axes on a large screen, in pixels."""
 _MS = 1_000_000
 _S = 1_000 * _MS
 _MIN = 60 * _S
@@ -25,9 +30,30 @@ _STEPS = (
 """The candidate intervals between ticks, in nanoseconds. All are round numbers."""
 
 
-_MAX_TICKS = 13
-"""Maximum ticks on an axis with short labels."""
-_MAX_LONG_TICKS = 10
+_TICK_APART = 75
+"""Minimum distance between ticks with short labels, in pixels."""
+_LONG_TICK_APART = 100
+
+
+class Layout(NamedTuple):
+    """The geometry of a drawing with a time axis, in pixels.
+
+    The whole capture must be visible without scrolling, so the page has such a drawing once per layout. The style sheet
+    shows the one that fits the screen.
+    """
+
+    name: str
+    width: int
+    left: int
+    right: int
+
+    @property
+    def has_margin(self) -> bool:
+        """Whether names fit to the left of their rows. Otherwise they go above them."""
+        return self.left >= LEFT
+
+
+LAYOUTS = (Layout("wide", WIDTH, LEFT, RIGHT), Layout("narrow", 360, 8, 348))
 
 
 class Tick(NamedTuple):
@@ -53,9 +79,12 @@ class TimeScale:
     def ticks(self, clock: Clock) -> Iterator[Tick]:
         """Yield ticks at round times, as many as fit on the axis."""
         span = self.last_ns - self.first_ns
-        step = next(
-            (s for s in _STEPS if span / s <= (_MAX_LONG_TICKS if s < _S or span > _DAY else _MAX_TICKS)), _STEPS[-1]
+        fitting = (
+            step
+            for step in _STEPS
+            if step * self._per_ns >= (_LONG_TICK_APART if step < _S or span > _DAY else _TICK_APART)
         )
+        step = next(fitting, _STEPS[-1])
         time_ns = -(-self.first_ns // step) * step
         while time_ns <= self.last_ns:
             yield Tick(self(time_ns), self._label(clock, time_ns, step))

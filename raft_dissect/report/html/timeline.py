@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.report.html.lanes import Mark, Stretch, finding_stretches, lanes, links
-from raft_dissect.report.html.markup import WIDTH, append, element, figure
+from raft_dissect.diagnosis.findings import SEVERITIES
+from raft_dissect.report.html.lanes import Mark, Stretch, links
+from raft_dissect.report.html.markup import append, element, figure
 from raft_dissect.report.html.overlaps import bars, group_marks, short_count
+from raft_dissect.report.html.scale import LEFT, TimeScale
 from raft_dissect.report.names import addresses_of
 from raft_dissect.util.units import counted, duration, size
 
@@ -17,21 +19,18 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.cluster.facts import Leaderless, ServerName
-    from raft_dissect.diagnosis import Finding
     from raft_dissect.report.html.context import Context
     from raft_dissect.report.html.lanes import Lane, Link
     from raft_dissect.report.html.overlaps import Bar
-    from raft_dissect.report.html.presence import Interval
-    from raft_dissect.report.html.scale import TimeScale
+    from raft_dissect.report.html.scale import Layout
     from raft_dissect.values import Diagnostic
 
-LEFT = 136
-RIGHT = 1184
-"""`LEFT` and `RIGHT` are the ends of every time axis, in pixels."""
 _AXIS = 26
 _ROW = 20
 _LANE = 60
 _BAND = 22
+_NAME = 14
+"""The height of a name above its lane or row."""
 _SNAPSHOT = 12
 _FAULT = 16
 _MAX_FAULTS = 4
@@ -50,6 +49,8 @@ _MAX_TERMS = 60
 """If there are more term boundaries than this, none is drawn. `_TERM_APART` is their minimum spacing in pixels."""
 _MIN_LABEL = 8
 """A bar gets a label only if it has room for at least this many characters."""
+_MAX_NAME_LINE = 44
+"""Maximum characters of a name and an address above a lane."""
 _CHARACTER = 6.3
 """The approximate width of one character in a label, in pixels."""
 
@@ -76,7 +77,9 @@ _STRETCHES: dict[str, str] = {
     "snapshot": "receiving a snapshot",
     "absent": "server missing",
     "fault": "link fault",
-    "incident": "finding",
+    "incident problem": "problem",
+    "incident warning": "warning",
+    "incident note": "note",
 }
 _ESTIMATED_STRETCHES = _STRETCHES | {
     "leader": "leader (estimated)",
@@ -84,6 +87,15 @@ _ESTIMATED_STRETCHES = _STRETCHES | {
     "unseen": "not seen in this capture",
     "leaderless": "no leader (estimated)",
 }
+
+
+class History(NamedTuple):
+    """The content of a timeline."""
+
+    facts: ClusterFacts
+    lanes: Mapping[ServerName, Lane]
+    findings: Sequence[Stretch]
+    diagnostics: Sequence[Diagnostic]
 
 
 def definitions() -> Element:
@@ -134,35 +146,28 @@ def time_axis(scale: TimeScale, context: Context, y: float, height: float) -> El
     for at, label in scale.ticks(context.clock):
         half = len(label) * _CHARACTER / 2
         append(axis, [element("line", x1=at, x2=at, y1=y, y2=y + height, class_="grid")])
-        if scale.left - 20 <= at - half and at + half <= WIDTH:
+        if max(scale.left - 20, 0) <= at - half and at + half <= scale.right + 12:
             append(axis, [element("text", label, x=at, y=y - 7, text_anchor="middle", class_="tick")])
     return axis
 
 
 class Timeline:
-    def __init__(
-        self,
-        facts: ClusterFacts,
-        findings: Sequence[Finding],
-        diagnostics: Sequence[Diagnostic],
-        presence: Mapping[ServerName, list[Interval]],
-        context: Context,
-        scale: TimeScale,
-    ) -> None:
-        self._facts = facts
-        self._findings = finding_stretches(findings, context, scale.last_ns)
-        self._diagnostics = diagnostics
+    def __init__(self, history: History, context: Context, layout: Layout, first_ns: int, last_ns: int) -> None:
+        self._facts, self._lanes, self._findings, self._diagnostics = history
         self._context = context
-        self._x = scale
-        self._lanes = lanes(facts, presence, context, scale.last_ns)
+        self._layout = layout
+        self._x = TimeScale(first_ns, last_ns, layout.left, layout.right)
         self._used: set[str] = {"seen", "unseen"}
         self._grouped = 0
         self._paler = False
         self._bands: dict[ServerName, float] = {}
         """The y coordinate of each server's band."""
 
-    def figure(self, captions: Sequence[str]) -> Element:
-        """Return the drawing with its legend and `captions`."""
+    def figure(self, caption: str) -> Element:
+        """Return the drawing with its legend and `caption`."""
+        layout = self._layout
+        hint = "Hover over an item for details, or click it" if layout.has_margin else "Tap an item"
+        captions = [f"{caption} {hint} to jump to its table row."]
         parts = list(self._parts())
         description = (
             f"One lane for each of {counted(len(self._lanes), 'server')}, from {self._context.time(self._x.first_ns)} "
@@ -171,9 +176,9 @@ class Timeline:
         if self._grouped:
             text = f"{self._grouped:,} overlapping events are grouped"
             paler = " A pale bar is a state that held for only part of that time." if self._paler else ""
-            captions = [*captions, f"{text}, with their count.{paler}"]
-        title, context = "Cluster timeline", self._context
-        return figure("timeline", title, parts, self._y, (self._legend(), *captions), context, description)
+            captions.append(f"{text}, with their count.{paler}")
+        below: list[Element | str] = [self._legend(), *captions]
+        return figure("timeline", "Cluster timeline", parts, self._y, below, self._context, description, layout)
 
     def _parts(self) -> Iterator[Element]:
         self._y: float = _AXIS
@@ -193,7 +198,8 @@ class Timeline:
 
     def _cluster(self) -> Iterator[Element]:
         if self._facts.leaderless:
-            yield self._row("no leader", "")
+            if self._layout.has_margin:  # otherwise the legend explains the shading
+                yield self._row("no leader", "")
             self._y += _ROW
         if self._facts.configurations:
             group = self._row("configuration", "row")
@@ -213,7 +219,12 @@ class Timeline:
         self._y += 6
 
     def _row(self, name: str, class_: str) -> Element:
-        label = element("text", name, x=LEFT - 10, y=self._y + _ROW / 2 + 4, text_anchor="end", class_="minor")
+        """Start a row with its name."""
+        if self._layout.has_margin:
+            label = element("text", name, x=LEFT - 10, y=self._y + _ROW / 2 + 4, text_anchor="end", class_="minor")
+        else:
+            label = element("text", name, x=self._x.left, y=self._y + _NAME - 3, class_="minor")
+            self._y += _NAME
         return element("g", label, class_=class_)
 
     def _leaderless(self) -> Element:
@@ -260,11 +271,14 @@ class Timeline:
         faults = _LANE + (_SNAPSHOT if lane.snapshots else 0)
         height = faults + _stack_height(lane.faults)
         name = self._context.server(server)
-        top = self._y
+        above = 0 if self._layout.has_margin else _NAME + 4
+        top = self._y + above
         band = top + 18
         self._bands[server] = band
         group = element("g", class_="lane", role="group", aria_label=f"server {name}", data_server=str(server))
-        background = element("rect", x=0, y=top, width=WIDTH, height=height, class_="lane-background")
+        background = element(
+            "rect", x=0, y=self._y, width=self._layout.width, height=above + height, class_="lane-background"
+        )
         append(group, [background, *self._server_label(server, name, band)])
         width = self._x.right - self._x.left
         append(
@@ -277,13 +291,26 @@ class Timeline:
         append(group, self._marks(lane.answered, band + _BAND + 9))
         append(group, self._bars(lane.snapshots, "snapshot", top + _LANE - 1, _SNAPSHOT - 3, 4))
         append(group, self._stacked(lane.faults, "fault", top + faults))
-        self._y += height + _GAP
+        self._y = top + height + (_GAP if self._layout.has_margin else _GAP / 2)
         return group
 
     def _server_label(self, server: ServerName, name: str, band: float) -> Iterator[Element]:
         fact = self._facts.server(server)
         address = "" if fact is None else "".join(addresses_of(fact)[-1:])
         lines = [f"server {name}" if isinstance(server, int) else name, address]
+        if address == name:
+            del lines[1]
+        if not self._layout.has_margin:
+            shown = _cut(lines[0], self._x.right - self._x.left)
+            rest = "".join(f" {line}" for line in lines[1:] if len(shown + line) <= _MAX_NAME_LINE)
+            yield element(
+                "text",
+                element("tspan", shown, class_="server"),
+                element("tspan", rest, class_="minor"),
+                x=self._x.left,
+                y=band - 22,
+            )
+            return
         for number, line in enumerate(lines):
             shown = line if len(line) <= 18 else line[:17] + "\N{HORIZONTAL ELLIPSIS}"
             class_ = "minor" if number else "server"
@@ -305,20 +332,27 @@ class Timeline:
             yield from self._labelled(own, kind, y + row * _FAULT, _FAULT - 2)
 
     def _labelled(self, stretches: Sequence[Stretch], kind: str, y: float, height: float) -> Iterator[Element]:
-        """Draw bars with as much of their text as fits."""
+        """Draw bars with as much of their text as fits. A single bar's text goes beside it if there is more room."""
         ordered = sorted(stretches, key=lambda stretch: stretch.first_ns)
         yield from self._bars(ordered, kind, y, height, 3)
         for bar in bars(ordered, self._x, 0.5, 3):
-            room, text = int((bar.right - bar.left - 8) / _CHARACTER), bar.stretches[0].text
-            if len(bar.stretches) == 1 and room >= _MIN_LABEL:
-                label = text if len(text) <= room else text[: room - 1] + "\N{HORIZONTAL ELLIPSIS}"
-                yield element("text", label, x=bar.left + 4, y=y + height - 3, class_="on-fault")
+            text = bar.stretches[0].text
+            places = [
+                (bar.right - bar.left - 8, bar.left + 4, "start", f"on-fault in-{bar.stretches[0].severity or kind}")
+            ]
+            if len(ordered) == 1 and kind != "absent" and len(text) * _CHARACTER > places[0][0]:
+                places.append((self._x.right - bar.right - 4, bar.right + 4, "start", "on-fault label"))
+                places.append((bar.left - self._x.left - 4, bar.left - 4, "end", "on-fault label"))
+            room, x, anchor, class_ = max(places)
+            if len(bar.stretches) == 1 and room >= _MIN_LABEL * _CHARACTER:
+                yield element("text", _cut(text, room), x=x, y=y + height - 3, text_anchor=anchor, class_=class_)
 
     def _bars(
         self, stretches: Sequence[Stretch], kind: str, y: float, height: float, least: float = 1
     ) -> Iterator[Element]:
         for bar in bars(stretches, self._x, 0.5, least):
-            self._used.add(kind)
+            class_ = _class_of(bar, kind)
+            self._used.add(class_)
             first = bar.stretches[0]
             text = first.text
             if len(bar.stretches) > 1:
@@ -330,7 +364,7 @@ class Timeline:
             lasts = kind == "seen" or (kind == "candidate" and len(bar.stretches) < _STORM_ROUNDS)
             share = None if lasts else self._share(bar)
             rx = min(2, width / 2)
-            parts = [element("rect", x=left, y=y, width=width, height=height, rx=rx, fill_opacity=share, class_=kind)]
+            parts = [element("rect", x=left, y=y, width=width, height=height, rx=rx, fill_opacity=share, class_=class_)]
             if kind == "candidate":
                 hatch = element("rect", x=left, y=y, width=width, height=height, fill_opacity=share, class_="hatch")
                 parts.append(hatch)
@@ -452,6 +486,20 @@ class Timeline:
 
 
 _SAMPLE: dict[str, str | float] = {"viewBox": "0 0 24 18", "width": 24, "height": 18, "aria-hidden": "true"}
+
+
+def _class_of(bar: Bar, kind: str) -> str:
+    """Return a bar's CSS classes. A bar of findings has the colour of the most severe one."""
+    severities = {stretch.severity for stretch in bar.stretches}
+    return next((f"{kind} {severity}" for severity in SEVERITIES if severity in severities), kind)
+
+
+def _cut(text: str, pixels: float) -> str:
+    """Truncate a label to a width, after a whole word if possible."""
+    room = int(pixels / _CHARACTER)
+    if len(text) <= room:
+        return text
+    return (text[:room].rpartition(" ")[0].rstrip(",:") or text[: room - 1]) + "\N{HORIZONTAL ELLIPSIS}"
 
 
 def _stack_height(stretches: Sequence[Stretch]) -> int:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.kinds import explain_command, is_ongoing
+from raft_dissect.diagnosis.kinds import explain_command
+from raft_dissect.report.findings import findings_and_notes, is_open, without_findings
 from raft_dissect.report.names import names_in
 from raft_dissect.report.sections import ENCRYPTED, ESTIMATED, SECTIONS
 from raft_dissect.report.text.page import Page
@@ -36,7 +37,6 @@ _MAX_EVIDENCE = 6
 """Maximum number of frames listed per finding."""
 _INDENT = " " * len("  problem  ")
 _CONTINUED = " ..."
-_INCONCLUSIVE = "No problems found, but the capture does not show that the cluster is healthy."
 
 
 def report_text(
@@ -59,14 +59,12 @@ def report_text(
     page = Page(clock, style, names_in(whole.all_clusters, given), width, len(report.capture.files) > 1)
     states = conditions(whole, ports)
     yield from _status(whole, states, page)
-    notes = [finding for finding in report.root_causes if finding.kind == "begun_midway"]
-    findings = [finding for finding in report.root_causes if finding not in notes]
+    findings, notes = findings_and_notes(report)
     if findings:
         yield from _findings(findings, page, len(report.all_clusters), None if full else _FIRST_SCREEN)
         yield ""
     elif report.all_clusters:
-        is_unknown = any(condition.state == "unknown" for condition in states)
-        yield from wrapped(_INCONCLUSIVE if is_unknown else "No problems found in the capture.", width, "", "  ")
+        yield from wrapped(without_findings(states), width, "", "  ")
         yield ""
     first, *others = _capture(report.capture, clock, is_brief=not full and bool(report.all_clusters))
     yield from wrapped(first, width, "")
@@ -150,8 +148,7 @@ def _headline(finding: Finding, page: Page, clusters: int) -> str:
 
 def _finding(finding: Finding, page: Page, clusters: int, *, with_effects: bool) -> Iterator[str]:
     yield from _statement(finding, page, clusters, page.width)
-    is_open = finding.ended is None and is_ongoing(finding)  # a resolved cause is ongoing while an effect recurs
-    when = filter(None, (_evidence(finding.evidence, page), "ongoing" * is_open))
+    when = filter(None, (_evidence(finding.evidence, page), "ongoing" * is_open(finding)))
     notes = [page.named(finding.advice), "; ".join(when)]
     if with_effects:
         notes += [f"Related: {page.named(effect.text)}" for effect in finding.effects[:_MAX_EFFECTS]]

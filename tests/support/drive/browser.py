@@ -13,6 +13,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 WIDTH = 1280
+DESKTOP, PHONE = (WIDTH, 720), (375, 667)
+"""The visible part of a page on a small laptop and on a small phone, in pixels."""
 
 
 class Box(NamedTuple):
@@ -43,7 +45,10 @@ class Box(NamedTuple):
 
 
 _BOXES = """
-return Array.from(document.querySelectorAll(arguments[0])).map(function (found) {
+return Array.from(document.querySelectorAll(arguments[0])).filter(function (found) {
+  const figure = found.closest("figure");
+  return !figure || figure.offsetParent;
+}).map(function (found) {
   const box = found.getBoundingClientRect();
   return [box.left + scrollX, box.top + scrollY, box.right + scrollX, box.bottom + scrollY, found.textContent];
 });
@@ -71,14 +76,15 @@ class Browser:
             options.add_argument("--no-sandbox")  # containers often have only root
         options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
         self.driver: Any = webdriver.Chrome(options=options, service=webdriver.ChromeService(chromedriver))
-        self.driver.set_window_size(WIDTH, 1000)
 
     def close(self) -> None:
         self.driver.quit()
 
-    def open(self, page: Path, *, scripts: bool = True) -> None:
+    def open(self, page: Path, *, scripts: bool = True, screen: tuple[int, int] = DESKTOP) -> None:
         """Open a page, optionally without scripts, and clear the logs of the previous one."""
         self.driver.get("about:blank")
+        metrics = {"width": screen[0], "height": screen[1], "deviceScaleFactor": 1, "mobile": False}
+        self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
         self.driver.execute_cdp_cmd("Emulation.setScriptExecutionDisabled", {"value": not scripts})
         self.complaints()
         self.requests()
@@ -88,7 +94,7 @@ class Browser:
         return self.driver.execute_script(script, *arguments)
 
     def boxes(self, selector: str) -> list[Box]:
-        """The boxes of all elements that match a CSS selector."""
+        """The boxes of all elements that match a CSS selector, except those in a figure for another screen size."""
         return [Box(*found) for found in self.run(_BOXES, selector)]
 
     def box(self, selector: str) -> Box:
