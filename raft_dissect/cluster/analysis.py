@@ -148,7 +148,6 @@ class Analysis:
         elif isinstance(event, StreamClosed):
             self._directions.pop(event.stream, None)
             self.paths.closed(event.stream, event.place)
-            self.duplicates.closed(event.stream, event.place)
             if event.reason not in ("capture_end", "limit"):
                 self.unread.closed(event.stream, event.place)
                 self._closed(event.stream, event.place, event.reason)

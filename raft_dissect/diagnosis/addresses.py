@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.addressing import conflicts
 from raft_dissect.cluster.state.down import closed_port
-from raft_dissect.cluster.state.moves import moves
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.thresholds import RECENT_NS
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
@@ -20,10 +18,10 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.network.evidence import Evidence
 
 
-def address_conflicts(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
+def address_conflicts(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield the servers whose IP address another host has claimed."""
-    for conflict in conflicts(facts, evidence):
-        name, changes = server(conflict.server), conflict.changes
+    for conflict in (found for found in facts.rebindings if found.is_taken and found.is_proven):
+        name, changes = server(conflict.server), conflict.claims
         if conflict.holder is not None:
             text = Description(
                 f"the address of {name} is on the host of {server(conflict.holder)}",
@@ -44,7 +42,7 @@ def address_conflicts(facts: ClusterFacts, evidence: Evidence) -> Iterator[Findi
         else:
             text = Description(
                 f"another host took over the address of {name}",
-                f"{conflict.host} moved from MAC address {conflict.macs[0]} to {changes[0].mac}, and its "
+                f"{conflict.host} moved from MAC address {conflict.macs[0]} to {conflict.macs[-1]}, and its "
                 "connections failed at once",
             )
         yield Finding.of(
@@ -56,16 +54,16 @@ def address_conflicts(facts: ClusterFacts, evidence: Evidence) -> Iterator[Findi
                 "Look for a cloned virtual machine, a DHCP lease or a virtual IP address.",
             ),
             servers=(conflict.server,),
-            evidence=tuple(dict.fromkeys((conflict.begun, *(change.place for change in changes))))[:10],
-            ended=conflict.ended,
+            evidence=tuple(dict.fromkeys((conflict.first, *changes)))[:10],
+            ended=conflict.last if conflict.is_over else None,
         )
 
 
 def closed_listeners(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
     """Yield the running servers that refuse new connections."""
-    moved = {found.name for found, _ in moves(facts)}
+    rebound = {name for found in facts.rebindings if not found.is_over for name in found.servers}
     for refusing in dict.fromkeys(failure.receiver for failure in facts.unreached if failure.kind == "refused"):
-        if refusing not in moved and (first := closed_port(refusing, evidence)):
+        if refusing not in rebound and (first := closed_port(refusing, evidence)):
             name, last = server(refusing), evidence.at_port(refusing, "refused").last_until(evidence.end.time_ns)
             yield Finding.of(
                 severity="warning",

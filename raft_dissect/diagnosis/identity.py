@@ -6,18 +6,16 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.servers.addresses import with_unroutable_address
-from raft_dissect.cluster.state.addressing import address_changes
-from raft_dissect.cluster.state.moves import is_tried, moves, reachable_addresses
+from raft_dissect.cluster.state.moves import is_tried, reachable_addresses
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import SAFE_REJOIN, server
-from raft_dissect.util.addresses import is_loopback
+from raft_dissect.util.addresses import is_literal, is_loopback, split
 from raft_dissect.util.references import reference
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName
-    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.cluster.facts import ClusterFacts, Rebinding, ServerFact, ServerName, Unreached
 
 _MIN_HOSTS = 2
 
@@ -41,50 +39,55 @@ def two_hosts(facts: ClusterFacts) -> Iterator[Finding]:
 
 def moved(facts: ClusterFacts) -> Iterator[Finding]:
     """Report servers that have moved while other members still try their old address."""
+    shown = {move.server for move in facts.rebindings if move.basis == "raft"}
+    for move in facts.rebindings:
+        if move.lost is None or not move.is_proven:
+            continue
+        if move.basis == "raft" and (found := facts.server(move.successor or move.server)):
+            yield _sends_from_elsewhere(facts, found, move.lost)
+        elif move.server not in shown:
+            yield _keeps_its_mac(move, move.lost)
+
+
+def _sends_from_elsewhere(facts: ClusterFacts, found: ServerFact, lost: Unreached) -> Finding:
     latest = max(facts.leaders, key=attrgetter("term"), default=None)
-    for found, lost in moves(facts):
-        names = (lost.receiver, found.name) if facts.estimated else (found.name, lost.receiver)
-        others = (each for each in reversed(reachable_addresses(found)) if not is_tried(each, lost))
-        address = next(others, str(found.host))
-        is_certain = found.name == lost.receiver
-        outcome = "connections are refused" if lost.kind == "refused" else "nothing responds"
-        leads = latest is not None and latest.leader == lost.sender
-        caller = f"{'leader' if leads else 'server'} {reference(lost.sender)}"
-        stale = f"at {address}, but {caller} still connects to {lost.address}, where {outcome}"
-        description = (
-            Description(f"{server(names[0])} is now {stale}")
-            if is_certain
-            else Description(f"{server(names[0])} seems to have moved", f"it is {stale}")
-        )
-        served = "It gets no entries until the configuration has its address." if leads else ""
-        yield Finding.of(
-            "problem" if leads else "warning",
-            "server_moved",
-            description.followed_by(served),
-            _restore_address(names[0]) if facts.estimated else _how_to_find(facts, found, lost.sender, address),
-            tuple(dict.fromkeys((*names, lost.sender))),
-            (lost.place,),
-            ended=None
-            if leads or (facts.end or lost.last).time_ns - lost.last.time_ns < facts.timing.reconnect_ns
-            else lost.last,
-        )
+    names = (lost.receiver, found.name) if facts.estimated else (found.name, lost.receiver)
+    # A DNS name does not show where the server is now.
+    others = (each for each in reversed(reachable_addresses(found)) if is_literal(split(each)[0]))
+    address = next((each for each in others if not is_tried(each, lost)), str(found.host))
+    outcome = "connections are refused" if lost.kind == "refused" else "nothing responds"
+    leads = latest is not None and latest.leader == lost.sender
+    caller = f"{'leader' if leads else 'server'} {reference(lost.sender)}"
+    stale = f"at {address}, but {caller} still connects to {lost.address}, where {outcome}"
+    description = (
+        Description(f"{server(names[0])} is now {stale}")
+        if found.name == lost.receiver
+        else Description(f"{server(names[0])} seems to have moved", f"it is {stale}")
+    )
+    is_tried_lately = (facts.end or lost.last).time_ns - lost.last.time_ns < facts.timing.reconnect_ns
+    return Finding.of(
+        "problem" if leads else "warning",
+        "server_moved",
+        description.followed_by("It gets no entries until the configuration has its address." if leads else ""),
+        _restore_address(names[0]) if facts.estimated else _how_to_find(facts, found, lost.sender, address),
+        tuple(dict.fromkeys((*names, lost.sender))),
+        (lost.place,),
+        ended=None if leads or is_tried_lately else lost.last,
+    )
 
 
-def readdressed(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Yield the unreachable servers whose MAC address now has another IP address that connects to the cluster."""
-    for change in (change for change in address_changes(facts, evidence) if change.is_proven):
-        name, old = change.lost.receiver, change.lost.address
-        yield Finding.of(
-            "problem",
-            "server_moved",
-            Description(
-                f"{server(name)} is now at {change.host}, with the same MAC address ({change.claim.mac}), but its "
-                f"peers still connect to {old}, where nothing responds"
-            ),
-            _restore_address(name),
-            (name,),
-            (change.lost.place, change.claim.place),
-        )
+def _keeps_its_mac(move: Rebinding, lost: Unreached) -> Finding:
+    return Finding.of(
+        "problem",
+        "server_moved",
+        Description(
+            f"{server(move.server)} is now at {move.new_host}, with the same MAC address ({move.macs[0]}), but its "
+            f"peers still connect to {lost.address}, where nothing responds"
+        ),
+        _restore_address(move.server),
+        (move.server,),
+        (lost.place, *move.claims),
+    )
 
 
 def _how_to_find(facts: ClusterFacts, moved: ServerFact, caller: ServerName, address: str) -> Advice:

@@ -278,7 +278,7 @@ KINDS: dict[str, Kind] = {
     ),
     "address_conflict": Kind(
         "another host claims a server's IP address",
-        None,
+        addresses.address_conflicts,
         (
             "server_moved",
             "server_unresponsive",
@@ -289,7 +289,6 @@ KINDS: dict[str, Kind] = {
             *_ABSENCE_EFFECTS,
         ),
         tracks_end=True,
-        evidence_detector=addresses.address_conflicts,
         topics=("addresses",),
     ),
     "not_listening": Kind(
@@ -330,7 +329,6 @@ KINDS: dict[str, Kind] = {
         identity.moved,
         (*_ABSENCES, "lagging_follower", *_ABSENCE_EFFECTS),
         tracks_end=True,
-        evidence_detector=identity.readdressed,
         topics=("membership",),
         remedy=Step("has moved", "restore its old address"),
         may_be_stranger=True,

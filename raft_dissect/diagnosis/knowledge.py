@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.moves import old_names
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.visibility import unseen_leaders
 from raft_dissect.diagnosis.words import listed, server, servers
@@ -57,7 +56,7 @@ def one_sided(facts: ClusterFacts) -> Iterator[Finding]:
             pair.responded
             or pair.requests < _MIN_REQUESTS
             or any(absence.server == pair.follower for absence in facts.absences)
-            or pair.follower in old_names(facts)
+            or pair.follower in facts.former_names
         ):
             continue
         yield Finding.of(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.util.bounded import trim
+from raft_dissect.util.bounded import put, trim
 
 if TYPE_CHECKING:
     from raft_dissect.values.messages import Place
@@ -30,6 +30,12 @@ class HardwareAddresses:
 
     def __init__(self) -> None:
         self.claims: dict[str, list[Claim]] = {}
+        self.confirmed_ns: dict[str, int] = {}
+        """When a host last showed by ARP or neighbour discovery that it has each address."""
+
+    def confirm(self, host: str, time_ns: int) -> None:
+        """Record a request or reply that came from an address."""
+        put(self.confirmed_ns, host, time_ns, _MAX_HOSTS)
 
     def note(self, host: str, claim: Claim) -> bool:
         """Record a claim, and return whether the MAC address changed."""

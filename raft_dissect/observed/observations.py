@@ -83,6 +83,7 @@ class End(NamedTuple):
 
     place: Place
     by_client: bool
+    is_reset: bool = False
 
 
 class Loss(NamedTuple):
@@ -193,7 +194,7 @@ class ObservedConnection:
     def close(self, end: End) -> None:
         """Record the first FIN or RST."""
         is_notified = self.alert is not None and end.place.time_ns - self.alert.place.time_ns <= _ALERT_NS
-        self.end = End(end.place, self.alert.by_client) if self.alert is not None and is_notified else end
+        self.end = end._replace(by_client=self.alert.by_client) if self.alert is not None and is_notified else end
 
     def reverse(self) -> None:
         """Swap client and server.
@@ -204,7 +205,7 @@ class ObservedConnection:
         self.client, self.server, self.sent, self.served = self.server, self.client, self.served, self.sent
         self.alert = None
         if self.end is not None:
-            self.end = End(self.end.place, not self.end.by_client)
+            self.end = self.end._replace(by_client=not self.end.by_client)
 
     @property
     def is_established(self) -> bool:

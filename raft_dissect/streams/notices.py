@@ -118,7 +118,7 @@ class Notices:
         operation = int.from_bytes(data[6:8], "big")
         self._claims(requester, data[8:14], place, is_unsolicited=operation == _REQUEST or requester == target)
         if operation == _REPLY or requester == target:
-            self._answers(host_text(requester))
+            self._answers(host_text(requester), place)
         elif operation == _REQUEST and any(requester):
             self._note_request(requester, target, place)
 
@@ -141,7 +141,7 @@ class Notices:
         if data[0] == _SOLICITATION and any(by):
             self._note_request(by, data[8:24], place)
         elif data[0] == _ADVERTISEMENT:
-            self._answers(host_text(data[8:24]))
+            self._answers(host_text(data[8:24]), place)
         elif data[0] in (1, 2) and len(data) >= 52 and data[14] == _TCP:
             kind: HostNoticeKind = "too_big" if data[0] == 2 else _IPV6_KINDS.get(data[1], "unreachable")
             mtu = int.from_bytes(data[4:8], "big") if kind == "too_big" else None
@@ -165,6 +165,7 @@ class Notices:
 
     def _note_request(self, by: bytes, address: bytes, place: Place) -> None:
         key = requester, target = host_text(by), host_text(address)
+        self._observed.hardware.confirm(requester, place.time_ns)
         resolution = self._resolutions.get(key)
         if resolution is not None and place.time_ns - resolution.last.time_ns < _COPY_NS:
             return
@@ -183,6 +184,7 @@ class Notices:
                 HostNotice("unresolved", target, None, requester, requester, *times, None, before_ns or None)
             )
 
-    def _answers(self, host: str) -> None:
+    def _answers(self, host: str, place: Place) -> None:
+        self._observed.hardware.confirm(host, place.time_ns)
         for key in [key for key in self._resolutions if key[1] == host]:
             del self._resolutions[key]

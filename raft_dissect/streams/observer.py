@@ -47,7 +47,7 @@ class Observer:
         if not observed.is_acknowledged and flags & (ACK | RST) == ACK:
             observed.note_ack(by_client, place.time_ns)
         if flags & (FIN | RST):
-            self._ends(direction, observed, End(place, by_client))
+            self._ends(direction, observed, End(place, by_client, is_reset=not flags & FIN))
             observed.is_over |= bool(flags & RST) or direction.peer.fin != UNKNOWN
         elif flags & ACK and observed.accepted is None and direction.connection.client is not None:
             observed.accepted = place

@@ -19,6 +19,7 @@ from raft_dissect.cluster.facts import (
     LinkFault,
     PathEvent,
     PathFact,
+    Rebinding,
     Refusal,
     Rejection,
     ReplicationFact,
@@ -86,7 +87,7 @@ def test_a_server_that_dials_an_old_address_is_reported_with_both_addresses(
         NOTHING._replace(
             servers=(SEEN[0], places, SEEN[2]),
             leaders=(leadership(1, 2, 0, 100),),
-            unreached=(lost._replace(elsewhere=True),),
+            rebindings=(Rebinding(2, "10.0.0.2", "raft", at(10), at(20), is_proven=True, successor=2, lost=lost),),
             configurations=configurations,
         )
     )

@@ -176,7 +176,7 @@ def test_an_output_that_cannot_be_written_is_named(tmp_path: Path) -> None:
 def test_every_list_of_facts_is_in_the_table() -> None:
     scalars = {"end", "election_timeout_seconds", "election_timeout_bounds", "one_way"}
     for_diagnosis = {"sees_tcp", "estimated", "confirmed", "rosters", "last_commit", "last_write", "client_latencies"}
-    for_diagnosis |= {"list_mismatch", "unresolved", "slow_stores", "write_doubt", "hosts", "listed"}
+    for_diagnosis |= {"list_mismatch", "unresolved", "slow_stores", "write_doubt", "hosts", "listed", "rebindings"}
     assert set(facts.ClusterFacts._fields) - scalars - for_diagnosis <= set(FACTS)
 
 

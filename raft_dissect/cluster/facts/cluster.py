@@ -17,7 +17,7 @@ from raft_dissect.cluster.facts.leadership import (
     leader_at,
 )
 from raft_dissect.cluster.facts.membership import AddressChange, ConfigurationFact, ListMismatch, Roster
-from raft_dissect.cluster.facts.network import PathFact, Traffic, Unreached
+from raft_dissect.cluster.facts.network import PathFact, Rebinding, Traffic, Unreached
 from raft_dissect.cluster.facts.replication import (
     Backlog,
     CatchUp,
@@ -110,6 +110,13 @@ class ClusterFacts(NamedTuple):
     """The entries of the latest usable member list."""
     hosts: tuple[HostView, ...] = ()
     """The members' hosts that were inspected shortly before the end of the capture."""
+    rebindings: tuple[Rebinding, ...] = ()
+    """The periods in which an address was not known to lead to its server."""
+
+    @property
+    def former_names(self) -> set[ServerName]:
+        """The names that denote the former address of a moved server rather than a separate member."""
+        return {found.server for found in self.rebindings if found.basis == "raft" and found.successor != found.server}
 
     @property
     def timing(self) -> Timing:

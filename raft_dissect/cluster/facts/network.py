@@ -117,6 +117,54 @@ class Unreached(NamedTuple):
     """The latest reported attempt before `last`; None if there was none."""
 
 
+class Rebinding(NamedTuple):
+    """A period in which an address was not known to lead to its server, so that failures concern only the address.
+
+    Another host has the address:
+
+    - `new_mac`: it resolves to another MAC address than before.
+    - `two_macs`: the server sends from one MAC address, and the responses go to another.
+    - `peer_mac`: it has the MAC address of another member's host.
+
+    The server has left the address:
+
+    - `new_host`: the address does not respond, while its host or its process is active at another.
+    - `raft`: Raft messages come from a new address, and the members still try the old one.
+    """
+
+    server: ServerName
+    """The server that the address belonged to."""
+    host: str
+    basis: Literal["new_mac", "two_macs", "peer_mac", "new_host", "raft"]
+    first: Place
+    last: Place
+    """When the server worked again; the end of the capture if it did not."""
+    is_proven: bool
+    """False while a harmless explanation remains, such as a second interface. The period then yields no finding."""
+    is_over: bool = False
+    successor: ServerName | None = None
+    """The name under which the server appears at its new address, which is the address itself without a handshake."""
+    new_host: str | None = None
+    lost: Unreached | None = None
+    """The latest failed attempts at an address that the server has left."""
+    macs: tuple[str, ...] = ()
+    """The MAC addresses involved, in order of first appearance."""
+    claims: tuple[Place, ...] = ()
+    """The packets that tied the old or the new address to another MAC address."""
+    holder: ServerName | None = None
+    """The member whose host has the address now."""
+
+    @property
+    def servers(self) -> frozenset[ServerName]:
+        """The names of the server at its old and its new address."""
+        return frozenset(name for name in (self.server, self.successor) if name is not None)
+
+    @property
+    def is_taken(self) -> bool:
+        """Whether another host has the address, rather than none."""
+        return self.basis in ("new_mac", "two_macs", "peer_mac")
+
+
 class Traffic(NamedTuple):
     """The messages that one server sent to another."""
 

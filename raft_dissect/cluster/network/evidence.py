@@ -6,6 +6,7 @@ Silence alone is never evidence of a failure. It counts only if the server was s
 from __future__ import annotations
 
 from functools import cached_property
+from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.servers.directory import hosts_of
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
     from raft_dissect.util.percentiles import Spread
     from raft_dissect.values import ProcessEvent
     from raft_dissect.values.members import MemberList
+
+_is_unsolicited = attrgetter("is_unsolicited")
 
 
 class SilentPeriod(NamedTuple):
@@ -294,11 +297,24 @@ class Evidence:
         claims = self._observations.sources.claims.get(host, ())
         return [claim for claim in claims if claim.place.time_ns <= self.end.time_ns]
 
-    def clients_at(self, mac: str) -> list[str]:
-        """Return the hosts that use the given MAC address and have connected to a server's port."""
-        known = (*self._observations.hardware.claims.items(), *self._observations.sources.claims.items())
-        hosts = dict.fromkeys(host for host, claims in known if claims[-1].mac == mac)
-        return [host for host in hosts if any(host in clients for _, clients in self._ports)]
+    def hosts_at(self, mac: str) -> list[str]:
+        """Return the addresses whose own packets last came from a MAC address, which excludes routed hosts."""
+        known = dict.fromkeys((*self._observations.sources.claims, *self._observations.hardware.claims))
+        own = ((host, [*self.source_claims(host), *filter(_is_unsolicited, self.claims(host))]) for host in known)
+        return [host for host, claims in own if claims and max(claims).mac == mac]
+
+    def confirmed_ns(self, host: str) -> int:
+        """Return when a host last used an address for ARP or neighbour discovery; 0 if it never did."""
+        return self._observations.hardware.confirmed_ns.get(host, 0)
+
+    def connections_of(self, host: str, evidence_kind: EvidenceKind, *, as_client: bool) -> LifeSigns:
+        """Like `at_port`, for the connections to or from one address, whichever server it belongs to."""
+        found = (
+            route
+            for client, address, route in self._observations.all_routes()
+            if host == (client if as_client else split(address)[0]) and self.directory.at(address) is not None
+        )
+        return self._signs(found, evidence_kind)
 
     def packets_from(self, host: str) -> LifeSigns:
         """Return the times at which one address sent any TCP packet."""

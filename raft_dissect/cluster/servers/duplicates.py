@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.facts import TwoHosts
 
@@ -15,19 +15,19 @@ _IN_FLIGHT_NS = 1_000_000_000
 """Packets from the previous host may still arrive for this long."""
 
 
-class _HostChange:
+class _HostChange(NamedTuple):
     """A server connected from a different host than before, so it has either moved or been cloned."""
 
-    __slots__ = ("host", "is_proven", "old", "place", "segments", "server")
+    server: Server
+    old: Stream
+    host: str
+    place: Place
 
-    def __init__(self, server: Server, old: Stream, host: str, place: Place) -> None:
-        self.server = server
-        self.old = old
-        self.segments = old.segments
-        self.host = host
-        self.place = place
-        self.is_proven = False
-        """Whether the old connection carried traffic afterwards."""
+    @property
+    def is_clone(self) -> bool:
+        """Whether the old connection carried new data afterwards. That it stayed open proves nothing."""
+        observed = self.old.observed
+        return observed is not None and observed.sent.last_ns > self.place.time_ns + _IN_FLIGHT_NS
 
 
 class DuplicateDetector:
@@ -46,20 +46,12 @@ class DuplicateDetector:
             self._found = [*self._found[-_MAX_HOST_CHANGES:], _HostChange(sender, old, stream.source.host, place)]
         self._last[sender] = stream
 
-    def closed(self, stream: Stream, last: Place) -> None:
-        """Record the end of a stream; `last` is its last packet."""
-        for duplicate in self._found:
-            if duplicate.old is stream and last.time_ns > duplicate.place.time_ns + _IN_FLIGHT_NS:
-                duplicate.is_proven = True
-
     def facts(self) -> tuple[TwoHosts, ...]:
         """Return one fact for each duplicated server and pair of hosts."""
         found: dict[tuple[Server, frozenset[str]], TwoHosts] = {}
         for change in self._found:
             hosts = change.old.source.host, change.host
-            if change.server.resolved.id is not None and (
-                change.is_proven or change.old.segments > change.segments + 1
-            ):
+            if change.server.resolved.id is not None and change.is_clone:
                 found.setdefault(
                     (change.server.resolved, frozenset(hosts)), TwoHosts(change.server.name, hosts, change.place)
                 )

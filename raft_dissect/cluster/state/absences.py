@@ -21,7 +21,6 @@ from raft_dissect.cluster.state.causes import Episode, attempts, verdict
 from raft_dissect.cluster.state.down import closed_port, stopped
 from raft_dissect.cluster.state.handshakes import locked_out
 from raft_dissect.cluster.state.links import is_lossy
-from raft_dissect.cluster.state.moves import old_names
 from raft_dissect.cluster.state.observer import with_observer
 from raft_dissect.cluster.state.partitions import cut_off
 from raft_dissect.cluster.state.silent import silent
@@ -31,9 +30,8 @@ from raft_dissect.values import Place
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from raft_dissect.cluster.facts import AbsenceKind, Cause, ClusterFacts, ServerName
+    from raft_dissect.cluster.facts import AbsenceKind, Cause, ClusterFacts, Rebinding, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
-    from raft_dissect.cluster.state.addressing import Rebinding
     from raft_dissect.cluster.state.links import Outage
 
 _KINDS: dict[Cause, AbsenceKind] = {
@@ -115,8 +113,7 @@ def _suspects(facts: ClusterFacts, evidence: Evidence) -> list[ServerName]:
     names += [failure.receiver for failure in facts.unreached]
     if evidence.sees_tls_hellos:
         names += [listener for _, listener, route in evidence.contacts if route.timelines("stalled")]
-    old_addresses = old_names(facts)
-    return [name for name in dict.fromkeys(names) if name not in old_addresses]
+    return [name for name in dict.fromkeys(names) if name not in facts.former_names]
 
 
 def _until_ns(absence: Absence | Episode) -> int:

@@ -1,20 +1,23 @@
-"""Determine when an address did not lead to its server: address conflicts and changed addresses.
+"""Determine when an address was not known to lead to its server.
 
 A refused connection normally proves that a process is down, and a lost segment that a link is blocked. Neither holds if
-another host has taken the address, or if the server has moved.
+another host has taken the address, or if the server has moved. The first sign of a competing binding therefore opens a
+`Rebinding`, which lasts until the server works again. It becomes a finding only once it is proven.
 """
 
 from __future__ import annotations
 
 from itertools import pairwise
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.facts import Rebinding
+from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.state.moves import moves
 from raft_dissect.util.addresses import split
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterable, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
@@ -23,140 +26,234 @@ if TYPE_CHECKING:
 
 _MIN_CHANGES = 2
 """Minimum number of MAC address changes that indicates a conflict. A single change may mean that the server moved."""
-_LOST = ("unanswered", "unacknowledged")
+_LOST = ("unanswered", "unacknowledged", "unresolved", "unreachable")
 _SETTLED_NS = 60 * thresholds.TOGETHER_NS
 """Linux verifies a neighbour's address within this time, so a conflict that is quiet for longer is over."""
 
 
-class Conflict(NamedTuple):
-    """A period in which a server's IP address resolved to another host."""
-
-    server: ServerName
-    host: str
-    changes: tuple[Claim, ...]
-    """The packets that changed the MAC address; empty if that happened before the capture."""
-    macs: tuple[str, ...]
-    """The MAC addresses, in order of first appearance."""
-    begun: Place
-    ended: Place | None
-    holder: ServerName | None = None
-    """The other server whose host has the address, if that is known."""
-
-
-class AddressChange(NamedTuple):
-    """A server whose MAC address is now associated with a different IP address."""
-
-    lost: Unreached
-    """The latest failed attempts at its old address."""
-    host: str
-    claim: Claim
-    is_proven: bool
-    """False while the host may just have two addresses."""
-
-
-class Rebinding(NamedTuple):
-    """A period in which an address did not lead to its server, so that failures there say nothing about the process."""
-
-    servers: frozenset[ServerName]
-    """The server, and the name of its former address if that counts as a server of its own."""
-    first: Place
-    last: Place
-
-
-def rebindings(facts: ClusterFacts, evidence: Evidence) -> Iterator[Rebinding]:
-    """Yield the periods in which another host had a server's address, or the server had moved."""
-    if not facts.unreached:
-        return
-    for conflict in conflicts(facts, evidence):
-        yield Rebinding(frozenset([conflict.server]), conflict.begun, conflict.ended or evidence.end)
-    for change in address_changes(facts, evidence):
-        yield Rebinding(frozenset([change.lost.receiver]), min(change.claim.place, change.lost.place), evidence.end)
+def rebindings(facts: ClusterFacts, evidence: Evidence) -> tuple[Rebinding, ...]:
+    """Return the periods in which a server's address was or may have been taken by another host, or abandoned."""
+    found = []
+    ends = (name for failure in facts.unreached for name in (failure.receiver, failure.sender))
+    for name in dict.fromkeys((*(server.name for server in facts.servers), *ends)):
+        for host in sorted(evidence.hosts(name)):
+            address = _Address(name, host, facts, evidence)
+            found += [address.taken(), address.abandoned()]
     for server, lost in moves(facts):
-        if not lost.elsewhere:
-            yield Rebinding(frozenset([server.name, lost.receiver]), lost.place, evidence.end)
-            continue
-        # Once a handshake has shown the new address, attempts at the old one are no longer attributed to the server.
-        # Refusals before that handshake are those of a restart.
-        for early in facts.unreached:
-            is_old = split(early.address)[0] == split(lost.address)[0] and early.receiver == lost.receiver
-            if is_old and early.kind in _LOST and not (early.ended or early.elsewhere):
-                yield Rebinding(frozenset([server.name]), early.place, early.last)
+        address = _Address(lost.receiver, split(lost.address)[0], facts, evidence)
+        found.append(address.moved(server.name, lost))
+    return tuple(filter(None, found))
 
 
-def conflicts(facts: ClusterFacts, evidence: Evidence) -> Iterator[Conflict]:
-    """Yield the IP addresses whose MAC address changed and whose connections then failed.
+class _Address:
+    """The evidence for and against the binding of one host address to one server."""
 
-    A change of MAC address without failed connections is harmless.
-    """
-    for name in _names(facts):
-        for host in evidence.hosts(name):
-            claims = evidence.claims(host)
-            changes = _changes(claims)
-            failures = [
-                failure for failure in facts.unreached if changes and name in (failure.sender, failure.receiver)
-            ]
-            flapping = _changes([claim for claim in claims if claim.is_unsolicited])
-            if len(flapping) >= _MIN_CHANGES and any(failure.last >= claims[0].place for failure in failures):
-                begun: Place | None = min(changes[0].place, *(failure.place for failure in failures))
-            else:
-                begun = next((c.place for c in changes if _broke_connections(name, c.place, failures, evidence)), None)
-            if begun is not None:
-                macs, last = tuple(dict.fromkeys(claim.mac for claim in claims)), changes[-1].place
-                yield Conflict(name, host, tuple(changes), macs, begun, _recovery(name, last, evidence))
-            elif claims and (
-                found := _two_senders(name, host, facts, evidence) or _on_a_peer(name, host, facts, evidence)
-            ):
-                yield found
+    def __init__(self, name: ServerName, host: str, facts: ClusterFacts, evidence: Evidence) -> None:
+        self._name, self._host, self._facts, self._evidence = name, host, facts, evidence
+        self._claims = evidence.claims(host)
+        self._failures = [failure for failure in facts.unreached if name in (failure.sender, failure.receiver)]
+        self._lost = [
+            failure
+            for failure in self._failures
+            if failure.kind in _LOST and not failure.ended and (failure.sender == name or self._is_tried(failure))
+        ]
 
+    def taken(self) -> Rebinding | None:
+        """Return the period in which the MAC addresses suggest that another host has the address."""
+        candidates = (self._new_mac(), self._two_macs(), self._peer_mac()) if self._claims else ()
+        return max(filter(None, candidates), key=lambda found: found.is_proven, default=None)
 
-def _two_senders(name: ServerName, host: str, facts: ClusterFacts, evidence: Evidence) -> Conflict | None:
-    """Return a conflict if a server connects from one MAC address, and the responses go to another and are lost."""
-    claims = evidence.claims(host)
-    pairs = (
-        (sending, claim) for sending in evidence.source_claims(host) for claim in claims if claim.mac != sending.mac
-    )
-    pair = min(pairs, key=max, default=None)
-    if pair is None:
-        return None
-    (sending, receiving), first_ns = pair, max(pair).place.time_ns
-    is_announced = any(claim.is_unsolicited and claim.mac == receiving.mac for claim in claims)
-    peers = [listener for client, listener, _ in evidence.visits if client == name != listener]
-    # A host with several interfaces also sends from another MAC address, but its connections work.
-    working = [evidence.at_port(peer, "served", name).first_from(first_ns + thresholds.TOGETHER_NS) for peer in peers]
-    working.append(evidence.raft_from(name).sustained_from(first_ns, thresholds.BLOCKED_NS))
-    ended = min(filter(None, working), default=None)
-    period = first_ns - thresholds.IN_FLIGHT_NS, (ended or evidence.end).time_ns
-    own = [lost for lost in facts.unreached if name in (lost.sender, lost.receiver) and lost.last.time_ns >= first_ns]
-    # The other host resets each handshake, which the server itself sees as a timeout.
-    resets = sum(len(evidence.at_port(peer, "brief", name).starts(*period)) for peer in peers)
-    timeouts = [lost for lost in own if is_announced and lost.sender == name and lost.kind == "unanswered"]
-    early = sum(lost.times for lost in timeouts if lost.place.time_ns + thresholds.BLOCKED_NS <= period[1])
-    if not own or not ((resets and ended is None) or max(resets, early) >= thresholds.MIN_REFUSALS):
-        return None
-    # Each peer has its own neighbour table, so the conflict lasts until the server reaches all of them.
-    is_over = all(lost.last.time_ns <= period[1] + thresholds.RETRY_NS for lost in timeouts)
-    return Conflict(name, host, (), (sending.mac, receiving.mac), own[0].place, ended if is_over else None)
+    def _new_mac(self) -> Rebinding | None:
+        """A change of the MAC address is harmless if the server keeps working, or if it had exited before."""
+        changes = _changes(self._claims)
+        if not changes:
+            return None
+        evidence, last = self._evidence, changes[-1].place
+        is_flapping = len(_changes([claim for claim in self._claims if claim.is_unsolicited])) >= _MIN_CHANGES
+        suspect = [change.place for change in changes if is_flapping or self._was_working(change.place)]
+        back = self._working_from(last.time_ns)
+        if is_flapping and any(failure.last >= self._claims[0].place for failure in self._failures):
+            first: Place | None = min(changes[0].place, self._failures[0].place)
+        else:
+            first = next((place for place in suspect if self._broke_connections(place)), None)
+        if first is None and (back is not None or not suspect):
+            return None
+        is_settled = back is not None and evidence.end.time_ns - last.time_ns > _SETTLED_NS
+        former = self._claims[0].mac
+        return self._period(first or suspect[0], back if is_settled else None)._replace(
+            basis="new_mac",
+            is_proven=first is not None,
+            successor=next(map(evidence.directory.on, self._other_hosts(former)), None),
+            macs=tuple(dict.fromkeys(claim.mac for claim in self._claims)),
+            claims=tuple(change.place for change in changes),
+        )
 
+    def _was_working(self, change: Place) -> bool:
+        """Whether the server sent Raft messages until a change, and had not closed its connections."""
+        evidence, since_ns = self._evidence, change.time_ns - self._evidence.timing.following_ns
+        ends = (end for link in evidence.links(self._name) for end in link.connections.ended(since_ns))
+        has_exited = any(since_ns <= end.place.time_ns <= change.time_ns and not end.is_reset for end in ends)
+        return not has_exited and evidence.raft_from(self._name).within(since_ns, change.time_ns) is not None
 
-def _on_a_peer(name: ServerName, host: str, facts: ClusterFacts, evidence: Evidence) -> Conflict | None:
-    """Return a conflict if the host that refuses a server's connections is that of another, running server."""
-    refusals = [lost for lost in facts.unreached if lost.receiver == name and lost.kind == "refused"]
-    if not refusals or facts.last_seen(name) is not None:
-        return None
-    mac = evidence.claims(host)[-1].mac
-    local = {
-        server.name: claim.mac
-        for server in facts.servers
-        if server.name != name
-        for other in evidence.hosts(server.name)
-        if other != host and _subnet(other) == _subnet(host)  # otherwise that member may be a router
-        for claim in evidence.source_claims(other)[-1:]
-    }
-    # With ipvlan or proxy ARP, all servers share one MAC address.
-    holders = [other for other, known in local.items() if known == mac]
-    if len(holders) != 1 or len(local) < 2:
-        return None
-    return Conflict(name, host, (), (mac,), refusals[0].place, None, holders[0])
+    def _broke_connections(self, change: Place) -> bool:
+        delays = (failure.place.time_ns - change.time_ns for failure in self._failures)
+        return any(-thresholds.TOGETHER_NS <= delay <= thresholds.RETRY_NS for delay in delays)
+
+    def _two_macs(self) -> Rebinding | None:
+        """A host with several interfaces also sends from another MAC address, but its connections work."""
+        evidence, name = self._evidence, self._name
+        sources = evidence.source_claims(self._host)
+        pair = min(((a, b) for a in sources for b in self._claims if a.mac != b.mac), key=max, default=None)
+        if pair is None:
+            return None
+        (sending, receiving), first_ns = pair, max(pair).place.time_ns
+        own = [failure for failure in self._failures if failure.last.time_ns >= first_ns]
+        if not own:
+            return None
+        served = evidence.connections_of(self._host, "served", as_client=True)
+        following = evidence.raft_from(name).sustained_from(first_ns, thresholds.BLOCKED_NS)
+        back = min(filter(None, (served.first_from(first_ns + thresholds.TOGETHER_NS), following)), default=None)
+        period = first_ns - thresholds.IN_FLIGHT_NS, (back or evidence.end).time_ns
+        # The other host resets each handshake, which the server itself sees as a timeout.
+        resets = len(evidence.connections_of(self._host, "brief", as_client=True).starts(*period))
+        is_announced = any(claim.is_unsolicited and claim.mac == receiving.mac for claim in self._claims)
+        timeouts = [lost for lost in own if is_announced and lost.sender == name and lost.kind == "unanswered"]
+        early = sum(lost.times for lost in timeouts if lost.place.time_ns + thresholds.BLOCKED_NS <= period[1])
+        is_proven = (resets > 0 and back is None) or max(resets, early) >= thresholds.MIN_REFUSALS
+        was_heard = evidence.raft_from(name).within(first_ns, own[0].place.time_ns) is not None
+        if not is_proven and (was_heard or (back is not None and back.time_ns - first_ns < thresholds.BLOCKED_NS)):
+            return None
+        # Each peer has its own neighbour table, so the conflict lasts until the server reaches all of them.
+        is_over = all(lost.last.time_ns <= period[1] + thresholds.RETRY_NS for lost in timeouts)
+        return self._period(own[0].place, back if is_over else None)._replace(
+            basis="two_macs", is_proven=is_proven, macs=(sending.mac, receiving.mac)
+        )
+
+    def _peer_mac(self) -> Rebinding | None:
+        """The host that refuses the connections for a server that was never seen is that of another member."""
+        evidence, mac = self._evidence, self._claims[-1].mac
+        refusals = [failure for failure in self._failures if failure.kind == "refused" and self._is_tried(failure)]
+        if not refusals or self._facts.last_seen(self._name) is not None:
+            return None
+        macs = self._macs_of_members()
+        holders = [host for host, known in macs.items() if known == mac]
+        # A gateway, ipvlan or proxy ARP gives all peers one MAC address. Then only the observer has another.
+        is_local = any(map(evidence.source_claims, holders))
+        if len(holders) != 1 or len(set(macs.values()) - {mac}) < (1 if is_local else 2):
+            return None
+        holder = evidence.directory.on(holders[0])
+        return self._period(refusals[0].place)._replace(basis="peer_mac", is_proven=True, macs=(mac,), holder=holder)
+
+    def _macs_of_members(self) -> dict[str, str]:
+        """Return the MAC addresses of the other members' hosts in the same subnet."""
+        evidence = self._evidence
+        names = {name for client, listener, _ in evidence.contacts for name in (client, listener)}
+        names |= {server.name for server in self._facts.servers} | {failure.sender for failure in self._failures}
+        hosts = {host for name in names - {self._name} for host in evidence.hosts(name)}
+        hosts |= {host for listed in evidence.member_lists for member in listed.members for host in hosts_of(member)}
+        return {
+            host: claim.mac
+            for host in sorted(hosts - {self._host})
+            if _subnet(host) == _subnet(self._host)
+            for claim in (evidence.source_claims(host) or evidence.claims(host))[-1:]
+        }
+
+    def abandoned(self) -> Rebinding | None:
+        """Return the period in which the address has not responded, although the server's host is up.
+
+        A firewall looks the same, but its host keeps using the address, and has no newer one.
+        """
+        evidence = self._evidence
+        confirmed_ns = self._confirmed_ns(evidence.end.time_ns) if self._lost else 0
+        lost = [failure for failure in self._lost if failure.place.time_ns + thresholds.IN_FLIGHT_NS > confirmed_ns]
+        if not lost:
+            return None
+        first, inbound = lost[0].place, [failure for failure in lost if failure.receiver == self._name]
+        back = None if any(not failure.elsewhere for failure in inbound) else self._working_from(first.time_ns)
+        unresolved = [failure for failure in inbound if failure.kind == "unresolved"]
+        mac = [claim.mac for claim in (self._claims or evidence.source_claims(self._host))[-1:]]
+        siblings = [host for known in mac for host in self._other_hosts(known)]
+        others = (*siblings, *sorted(set(evidence.hosts(self._name)) - {self._host}))
+        active = (host for host in others if self._is_active(host, first))
+        new = next((host for host in active if unresolved or not self._has_coexisted(host, first)), None)
+        # The open sockets of a removed IPv6 address keep sending, while neighbour solicitations get no reply.
+        is_lingering = any(failure.alive for failure in inbound) and bool(unresolved or self._is_announced(mac))
+        if new is None and not is_lingering:
+            return None
+        period = self._period(first, back)._replace(successor=new and evidence.directory.on(new), new_host=new)
+        if new not in siblings or not inbound or back is not None:
+            return period
+        latest, before_ns = (unresolved or inbound)[-1], first.time_ns - thresholds.TOGETHER_NS
+        was_used = [evidence.packets_from(host).last_until(before_ns) is not None for host in (self._host, new)]
+        is_current = latest.last.time_ns >= evidence.end.time_ns - thresholds.RECENT_NS
+        return period._replace(
+            is_proven=is_current and (bool(unresolved) or (latest.alive and was_used == [True, False])),
+            lost=latest,
+            macs=tuple(mac),
+            claims=(max((*evidence.claims(new), *evidence.source_claims(new))).place,),
+        )
+
+    def _confirmed_ns(self, until_ns: int) -> int:
+        """Return the last time up to `until_ns` at which some host evidently had the address; 0 if none did."""
+        evidence, host = self._evidence, self._host
+        signs = evidence.connections_of(host, "accepted", as_client=True)
+        for kind in ("accepted", "refused"):
+            signs |= evidence.connections_of(host, kind, as_client=False)
+        if ":" not in host:  # unlike IPv6, Linux sends nothing from an IPv4 address that was removed
+            signs |= evidence.packets_from(host)
+        last, neighbour_ns = signs.last_until(until_ns), min(evidence.confirmed_ns(host), until_ns)
+        return max(0 if last is None else last.time_ns, neighbour_ns)
+
+    def _other_hosts(self, mac: str) -> list[str]:
+        """Return the other addresses from which the host with a MAC address connects to the cluster."""
+        evidence = self._evidence
+        peers = (server.name for server in self._facts.servers if server.name != self._name)
+        listening = (host for peer in peers if evidence.routes(peer) for host in evidence.hosts(peer))
+        if any(claim.mac == mac for host in listening for claim in evidence.claims(host)[-1:] if host != self._host):
+            return []  # a router, ipvlan or proxy ARP
+        hosts = (host for host in evidence.hosts_at(mac) if host != self._host)
+        return [host for host in hosts if evidence.connections_of(host, "held", as_client=True).first_from(0)]
+
+    def _is_active(self, host: str, since: Place) -> bool:
+        evidence, since_ns = self._evidence, since.time_ns + thresholds.IN_FLIGHT_NS
+        sent = evidence.packets_from(host) | evidence.connections_of(host, "sent", as_client=True)
+        return evidence.confirmed_ns(host) >= since_ns or sent.first_from(since_ns) is not None
+
+    def _has_coexisted(self, other: str, until: Place) -> bool:
+        """Whether another address was in use while this one still worked, so that it is just a second address."""
+        first = self._evidence.connections_of(other, "held", as_client=True).first_from(0)
+        return first is not None and self._confirmed_ns(until.time_ns) > first.time_ns + thresholds.TOGETHER_NS
+
+    def _is_announced(self, macs: Iterable[str]) -> bool:
+        """Whether the host has announced another address of this subnet since it last used this one."""
+        evidence = self._evidence
+        others = (host for mac in macs for host in evidence.hosts_at(mac) if _subnet(host) == _subnet(self._host))
+        firsts = (claim for host in others if host != self._host for claim in evidence.claims(host)[:1])
+        confirmed_ns = self._confirmed_ns(evidence.end.time_ns) - thresholds.IN_FLIGHT_NS
+        return any(claim.is_unsolicited and claim.place.time_ns > confirmed_ns for claim in firsts)
+
+    def moved(self, successor: ServerName, lost: Unreached) -> Rebinding:
+        """Return the period of a move that Raft traffic shows.
+
+        Refusals before the handshake that announces the new address are those of a restart.
+        """
+        early = (failure.place for failure in self._lost if failure.receiver == self._name)
+        first = min((lost.place, *early))
+        back = self._working_from(first.time_ns) if lost.elsewhere else None
+        return self._period(first, back)._replace(basis="raft", is_proven=True, successor=successor, lost=lost)
+
+    def _is_tried(self, failure: Unreached) -> bool:
+        return failure.receiver == self._name and split(failure.address)[0] == self._host
+
+    def _working_from(self, time_ns: int) -> Place | None:
+        """Return when Raft traffic flowed in both directions again. A candidate that nobody reaches also sends."""
+        flows = self._evidence.raft_from(self._name), self._evidence.raft_to(self._name)
+        sent, received = (flow.sustained_from(time_ns, thresholds.BLOCKED_NS) for flow in flows)
+        return sent and received and max(sent, received)
+
+    def _period(self, first: Place, back: Place | None = None) -> Rebinding:
+        last = back or self._evidence.end
+        return Rebinding(self._name, self._host, "new_host", first, last, is_proven=False, is_over=back is not None)
 
 
 def _subnet(host: str) -> str:
@@ -164,61 +261,8 @@ def _subnet(host: str) -> str:
     return host.rpartition(":" if ":" in host else ".")[0]
 
 
-def _names(facts: ClusterFacts) -> list[ServerName]:
-    return list(dict.fromkeys([*(server.name for server in facts.servers), *(s.receiver for s in facts.unreached)]))
-
-
 def _changes(claims: Sequence[Claim]) -> list[Claim]:
     return [claim for before, claim in pairwise(claims) if claim.mac != before.mac]
-
-
-def _broke_connections(name: ServerName, change: Place, failures: Sequence[Unreached], evidence: Evidence) -> bool:
-    """Whether a server worked until a MAC address change, and its connections failed right afterwards."""
-    time_ns = change.time_ns
-    is_sudden = any(0 <= failure.place.time_ns - time_ns <= thresholds.RETRY_NS for failure in failures)
-    closed = (end for link in evidence.links(name) for end in link.connections.ended(time_ns))
-    has_exited = any(0 <= time_ns - end.place.time_ns <= evidence.timing.following_ns for end in closed)
-    was_working = evidence.raft_from(name).within(time_ns - evidence.timing.following_ns, time_ns) is not None
-    return is_sudden and was_working and not has_exited
-
-
-def _recovery(name: ServerName, last_change: Place, evidence: Evidence) -> Place | None:
-    back = evidence.raft_from(name).sustained_from(last_change.time_ns, thresholds.BLOCKED_NS)
-    return back if evidence.end.time_ns - last_change.time_ns > _SETTLED_NS else None
-
-
-def address_changes(facts: ClusterFacts, evidence: Evidence) -> Iterator[AddressChange]:
-    """Yield the IP address changes that are evident from MAC addresses but not yet from Raft traffic."""
-    recently_ns, moved = evidence.end.time_ns - thresholds.RECENT_NS, {lost.receiver for _, lost in moves(facts)}
-    failures = (lost for lost in facts.unreached if lost.ended is None and lost.last.time_ns >= recently_ns)
-    # A host keeps sending from a removed IPv6 address, and its peers retransmit for a while before they ask for it.
-    current = (lost for lost in failures if lost.kind == "unresolved" or (lost.kind in _LOST and lost.alive))
-    latest = {lost.receiver: lost for lost in sorted(current, key=lambda lost: lost.kind == "unresolved")}
-    for name, lost in latest.items():
-        if name not in moved and (change := _address_change(lost, facts, evidence)):
-            yield change
-
-
-def _address_change(lost: Unreached, facts: ClusterFacts, evidence: Evidence) -> AddressChange | None:
-    old = split(lost.address)[0]
-    macs = [claim.mac for claim in evidence.claims(old)[-1:]]
-    hosts = [host for mac in macs for host in evidence.clients_at(mac) if host != old]
-    # With ipvlan or proxy ARP, all servers share one MAC address.
-    peers = (server for server in facts.servers if server.name != lost.receiver)
-    if any(
-        split(address)[0] in hosts for server in peers if evidence.routes(server.name) for address in server.addresses
-    ):
-        return None
-    first = min(failure.place for failure in facts.unreached if failure.receiver == lost.receiver and not failure.ended)
-    for host in hosts:
-        claim = max((*evidence.claims(host), *evidence.source_claims(host)), default=None)
-        sent, before_ns = evidence.packets_from(host), first.time_ns - thresholds.TOGETHER_NS
-        if claim is None or not (claim.place > first or sent.first_from(first.time_ns)):
-            continue
-        is_new = sent.last_until(before_ns) is None and evidence.packets_from(old).last_until(before_ns) is not None
-        if lost.kind == "unresolved" or is_new or old in evidence.clients_at(macs[0]):
-            return AddressChange(lost, host, claim, is_proven=lost.kind == "unresolved" or is_new)
-    return None
 
 
 def with_sought_members(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:

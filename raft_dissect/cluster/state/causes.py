@@ -21,6 +21,7 @@ Attempt = Literal[
     "link answered",
     "link unanswered",
     "port refused",
+    "port reset",
     "process answered",
     "process unanswered",
     "process closed",
@@ -32,10 +33,10 @@ Attempt = Literal[
 ]
 """A layer and its outcome during an episode. The observer is the server that made the attempts.
 
-- `address`, `observer` `rebound`: a newer binding shows that the address no longer leads to that server.
+- `address`, `observer` `rebound`: a competing binding shows that the address may not lead to that server.
 - `host`: it sent packets; or it ignored retransmissions and neighbour requests.
 - `link`: the requests were delivered; or segments were lost while the host was up.
-- `port refused`: a SYN was answered with RST.
+- `port`: a SYN was answered with RST; or the connections of a working server were all reset, and none was closed.
 - `process`: it sent payload; it left its socket unread; it closed all its connections; or it was traced and exited.
 - `raft`: it sent other Raft messages; or it left requests without a response.
 - `observer answered`: other hosts reached the observer, so a response would have reached it too.
@@ -79,7 +80,7 @@ _STOPPED = attempts("port refused", "process closed", "process exited")
 """The host itself sends these, on a connection that it shares with the observer."""
 _CAUSES: dict[Cause, _Row] = {
     "observer_at_fault": _Row(_STOPPED | {"observer answered"}, (attempts("observer rebound"),)),
-    "address_changed": _Row(attempts("process exited"), (attempts("address rebound"),)),
+    "address_changed": _Row(attempts("process exited"), (attempts("address rebound"), attempts("port reset"))),
     "process_down": _Row(
         attempts("process answered", "process unanswered", "raft answered", "link answered"),
         (attempts("process exited"), attempts("process closed"), attempts("port refused")),

@@ -17,9 +17,8 @@ from raft_dissect.cluster.state.rosters import with_rosters
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, Leaderless, LinkFault, Silence, Unreached
+    from raft_dissect.cluster.facts import ClusterFacts, Leaderless, LinkFault, Rebinding, Silence, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
-    from raft_dissect.cluster.state.addressing import Rebinding
     from raft_dissect.cluster.state.links import Outage
     from raft_dissect.cluster.timing import Timing
 
@@ -38,6 +37,7 @@ def concluded(
     if facts.two_hosts:
         traced = {name for name, _ in evidence.lifecycle}  # a traced process is one server, whatever its addresses
         facts = facts._replace(two_hosts=tuple(found for found in facts.two_hosts if found.server not in traced))
+    facts = facts._replace(rebindings=rebindings(facts, evidence))
     if _vantage_is_flooded(facts, evidence):
         evidence.vantage = None
     facts = with_rosters(facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp), evidence)
@@ -51,7 +51,7 @@ def concluded(
     failed = outages(current.unreached, evidence)
     silences = tuple(silence for silence in facts.silences if not _responses_are_stuck(silence, failed, facts.timing))
     faults = (*losses, *blocked_links(current, failed, losses, evidence), *silent_links(current, evidence))
-    rebound = list(rebindings(facts, evidence))
+    rebound = facts.rebindings
     faults = tuple(fault for fault in faults if not any(_is_misaddressed(fault, found) for found in rebound))
     faults = with_forgotten(faults, current.unreached, evidence)
     if evidence.has_drops:

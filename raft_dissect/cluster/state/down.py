@@ -33,7 +33,7 @@ def stopped(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns:
     episodes = (*server.disconnected(), *server.refusing_others(), *server.refusing())
     found = {episode.begun: episode for episode in {episode.ended: episode for episode in episodes}.values()}
     inferred = [
-        episode
+        episode.observing("port reset") if server.was_reset(episode.begun, episode.ended) else episode
         for episode in found.values()
         if not any(known.overlaps(episode.begun, episode.ended or evidence.end) for known in exits)
         and (traced is None or episode.begun < traced.place)
@@ -70,9 +70,9 @@ def unwatched_exit(facts: ClusterFacts, name: ServerName, evidence: Evidence) ->
     """
     if any(server == name for server, _ in evidence.lifecycle):
         return None
-    closings = _Server(facts, name, evidence, evidence.end.time_ns - thresholds.RECENT_NS).closings()
-    begun = next((begun for gap, begun in closings if gap.until is None), None)
-    if begun is None or evidence.end.time_ns - begun.time_ns < thresholds.BLOCKED_NS:
+    server = _Server(facts, name, evidence, evidence.end.time_ns - thresholds.RECENT_NS)
+    begun = next((begun for gap, begun in server.closings() if gap.until is None), None)
+    if begun is None or evidence.end.time_ns - begun.time_ns < thresholds.BLOCKED_NS or server.was_reset(begun, None):
         return None
     is_known = any(absence.server == name and absence.overlaps(begun, evidence.end) for absence in facts.absences)
     return None if is_known else begun
@@ -113,6 +113,26 @@ class _Server:
     @property
     def _raft(self) -> LifeSigns:
         return self._evidence.raft_from(self._name)
+
+    def was_reset(self, begun: Place, ended: Place | None) -> bool:
+        """Whether a lasting outage began when a working server's address reset a connection, and closed none.
+
+        An exit closes the connections that the process opened with FIN, because they hold no unread data. A host that
+        resets them never had them, and cannot have rebooted so soon.
+        """
+        evidence, last_sent = self._evidence, self._raft.last_until(begun.time_ns + thresholds.TOGETHER_NS)
+        if last_sent is None or (ended is not None and ended.time_ns - begun.time_ns < thresholds.BLOCKED_NS):
+            return False
+        since_ns, until_ns = last_sent.time_ns - thresholds.TOGETHER_NS, (ended or evidence.end).time_ns
+        own = [
+            (end, link.receiver == self._name)
+            for link in evidence.links(self._name)
+            for end in link.connections.ended(since_ns, until_ns)
+            if end.by_client == (link.sender == self._name) and since_ns <= end.place.time_ns <= until_ns
+        ]
+        soon_ns = last_sent.time_ns + self._timing.following_ns
+        is_sudden = any(is_inbound and end.place.time_ns <= soon_ns for end, is_inbound in own)
+        return is_sudden and all(end.is_reset for end, _ in own)
 
     def refusing(self) -> Iterator[Episode]:
         """Yield the outages in which the server's host refused connections from other servers."""

@@ -31,11 +31,6 @@ def moves(facts: ClusterFacts) -> Iterator[tuple[ServerFact, Unreached]]:
                 yield server, lost
 
 
-def old_names(facts: ClusterFacts) -> set[ServerName]:
-    """Return the server names that denote the former address of a moved server rather than a separate member."""
-    return {lost.receiver for server, lost in moves(facts) if server.name != lost.receiver}
-
-
 def reachable_addresses(server: ServerFact) -> list[str]:
     """Return the addresses of a server that another host can connect to, oldest first."""
     return [address for address in server.addresses if is_place(address)]
@@ -92,4 +87,6 @@ def _is_the_moved_server(facts: ClusterFacts, server: ServerFact, lost: Unreache
     is_served = any(pair.follower == server.name for pair in facts.replication)
     is_sought = any(failure.receiver == server.name for failure in facts.unreached)
     is_leader = any(leadership.leader == server.name for leadership in facts.leaders)
-    return facts.last_seen(lost.receiver) is None and not (is_served or is_sought or is_leader)
+    silent_since = facts.last_seen(lost.receiver)
+    is_successor = silent_since is None or (isinstance(lost.receiver, str) and silent_since < server.first_seen)
+    return is_successor and not (is_served or is_sought or is_leader)

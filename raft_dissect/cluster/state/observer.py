@@ -14,9 +14,8 @@ from raft_dissect.util.units import NEVER_NS
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from raft_dissect.cluster.facts import ServerName
+    from raft_dissect.cluster.facts import Rebinding, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
-    from raft_dissect.cluster.state.addressing import Rebinding
     from raft_dissect.cluster.state.causes import Episode
     from raft_dissect.cluster.state.links import Outage
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.cluster.state.moves import old_names
 from raft_dissect.util.quorum import majority
 from raft_dissect.wire import table
 
@@ -152,5 +151,5 @@ def _participants(facts: ClusterFacts) -> tuple[ServerName, ...]:
     addressed |= {pair.follower for pair in facts.replication} - tried
     addressed |= {name for fault in facts.link_faults for name in (fault.sender, fault.receiver)}
     addressed |= {server.name for server in facts.servers if facts.estimated}
-    old = old_names(facts)
+    old = facts.former_names
     return (*sorted(sending - old, key=str), *sorted(addressed - sending - old, key=str))

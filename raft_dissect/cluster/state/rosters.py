@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.facts import ListMismatch, Roster
 from raft_dissect.cluster.facts.hosts import ListedServer
 from raft_dissect.cluster.servers.directory import hosts_of
-from raft_dissect.cluster.state.moves import old_names
 from raft_dissect.util.addresses import is_literal, split
 from raft_dissect.values import Member, Place
 
@@ -100,8 +99,7 @@ def _present(listed: MemberList, facts: ClusterFacts) -> list[ServerName]:
     names = [server.name for server in facts.servers if server.last_seen is not None and server.last_seen >= since]
     if not all(is_literal(split(member.address)[0]) for member in listed.members):
         names += [*(server.name for server in facts.servers), *(failure.receiver for failure in facts.unreached)]
-    old = old_names(facts)
-    return [name for name in dict.fromkeys(names) if name not in old]
+    return [name for name in dict.fromkeys(names) if name not in facts.former_names]
 
 
 def _by_elimination(
