@@ -69,6 +69,8 @@ class Coverage:
         "number",
         "reason",
         "receiver",
+        "requested_pre_votes",
+        "requested_votes",
         "resent",
         "sender",
         "stream",
@@ -115,6 +117,8 @@ class Coverage:
         self.messages = 0
         self.vote_requests: tuple[VoteRequest | None, ...] = ()
         """The vote requests in order, with None for each one that is truncated or has an unknown sender."""
+        self.requested_votes = self.requested_pre_votes = 0
+        """The number of `vote_requests` that may ask for a vote, and for a pre-vote. None counts as both."""
         self.voted = 0
         """The number of vote responses."""
         self.flagged_votes = self.flagged_pre_votes = 0
@@ -131,6 +135,13 @@ class Coverage:
     def forgets_requests(self) -> bool:
         """Whether `vote_requests` lacks the later requests."""
         return len(self.vote_requests) > MAX_REQUESTS
+
+    def add_request(self, request: VoteRequest | None) -> None:
+        """Record a vote request, unless the limit has been reached."""
+        if not self.forgets_requests:
+            self.vote_requests += (request,)
+            self.requested_votes += request is None or not request.pre_vote
+            self.requested_pre_votes += request is None or request.pre_vote
 
     def count_vote(self, pre_vote: int | None) -> None:
         """Count a vote response with this pre-vote flag."""

@@ -195,6 +195,7 @@ class LeaderTerms:
     def __init__(self) -> None:
         self._by_term: dict[int, dict[int, LeaderTerm]] = {}  # by term and leader
         self._recent: deque[LeaderTerm] = deque()
+        self._older_end = -1  # of the leaders that have left `_recent`
         self.forgotten = -1
         """The highest term that has been evicted."""
 
@@ -233,10 +234,8 @@ class LeaderTerms:
 
     @property
     def end(self) -> int:
-        """The highest index in the log of any retained leader; -1 if none is known."""
-        return max(
-            (leadership.end for leaders in self._by_term.values() for leadership in leaders.values()), default=-1
-        )
+        """The highest index in the log of any leader; -1 if none is known."""
+        return max([self._older_end, *[leadership.end for leadership in self._recent]])
 
     def sent(self, leader: int | None, follower: int | None, term: int | None) -> SentState | None:
         if leader is None or follower is None or term is None:
@@ -288,7 +287,9 @@ class LeaderTerms:
     def _remember(self, leadership: LeaderTerm) -> None:
         self._recent.append(leadership)
         if len(self._recent) > _RECENT:
-            self._recent.popleft().forget_indexes()
+            oldest = self._recent.popleft()
+            oldest.forget_indexes()
+            self._older_end = max(self._older_end, oldest.end)
 
     def _sent(self, step: Step, leadership: LeaderTerm) -> SentState:
         assert step.receiver is not None

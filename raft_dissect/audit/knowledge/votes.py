@@ -122,8 +122,7 @@ class Votes:
     def message(self, step: Step) -> None:
         if step.type == table.REQUEST_VOTE:
             request = step.vote_request
-            if not step.coverage.forgets_requests:
-                step.coverage.vote_requests += (request,)
+            step.coverage.add_request(request)
             if request is None:
                 if step.sender is not None:
                     put(self._pre_voters, step.sender, None)

@@ -77,7 +77,8 @@ class SplitBrainRules(Group):
         leaders = sorted(self._acks, key=itemgetter(1))  # by term
         firsts = {key: min(acks.first_ns for acks in self._acks[key].values()) for key in leaders}
         lasts = {key: max(acks.last_ns for acks in self._acks[key].values()) for key in leaders}
-        for older, other in islice(combinations(leaders, 2), _MAX_PAIRS):
+        lasting = [key for key in leaders if lasts[key] - firsts[key] >= _TOGETHER_NS]
+        for older, other in islice(combinations(lasting, 2), _MAX_PAIRS):
             begin, end = max(firsts[older], firsts[other]), min(lasts[older], lasts[other])
             if end - begin >= _TOGETHER_NS and older[0] != other[0] and older[1] != other[1]:
                 self._apart(older, other, begin, end)

@@ -220,10 +220,10 @@ class UnsolicitedRules(Group):
             reason = self._missing_vote_requests(step, incoming, voter, candidate)
         if self.lacks_evidence(VOTES, reason) or early_ns is None or clear_ns is None:
             return
-        requests = sum(_requests(coverage, kind, early_ns) for coverage in incoming)
+        requests = sum(_requests_until(coverage, kind, early_ns) for coverage in incoming)
         if not self.knowledge.connections.is_clean:
             clear_ns = NEVER_NS  # the captured copy of a request may be a late retransmission
-        is_clear = responses - sum(_requests(coverage, kind, clear_ns) for coverage in incoming) > before
+        is_clear = responses - sum(_requests_until(coverage, kind, clear_ns) for coverage in incoming) > before
         is_early = responses - requests > before and order.is_exact()
         if self.judge.holds(VOTES, not is_clear and not is_early):
             return
@@ -250,8 +250,14 @@ class UnsolicitedRules(Group):
         return knowledge.connections.missing_since(candidate, voter, first, step.place)
 
 
-def _requests(coverage: Coverage, pre_vote: bool | None, until_ns: int = NEVER_NS) -> int:
-    """Count the vote requests of one kind up to a time; None stands for both kinds."""
+def _requests(coverage: Coverage, pre_vote: bool | None) -> int:
+    """Count the vote requests of one kind; None stands for both kinds."""
+    if pre_vote is None:
+        return len(coverage.vote_requests)
+    return coverage.requested_pre_votes if pre_vote else coverage.requested_votes
+
+
+def _requests_until(coverage: Coverage, pre_vote: bool | None, until_ns: int) -> int:
     return sum(
         request is None or (pre_vote in (None, request.pre_vote) and request.place.time_ns <= until_ns)
         for request in coverage.vote_requests
