@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.thresholds import LARGE_SEGMENT
-from raft_dissect.diagnosis.findings import Advice, Description, Effect, Finding
+from raft_dissect.diagnosis.findings import MAX_EVIDENCE, Advice, Description, Effect, Finding, last_end
 from raft_dissect.diagnosis.words import (
     FULL_SIZED_PING,
     quorum_impact,
@@ -98,8 +98,7 @@ def _span(facts: ClusterFacts, begun: Place, ended: Place | None) -> _Span:
 
 
 def _impact(facts: ClusterFacts, names: Iterable[ServerName], ended: Place | None) -> str:
-    missing = {absence.server for absence in facts.absences if absence.ended is None}
-    name = next((name for name in names if name in missing), None)
+    name = next((name for name in names if name in facts.still_missing), None)
     return "" if ended or name is None else quorum_impact(facts, name)
 
 
@@ -123,7 +122,7 @@ def _partition(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
         ),
         advice=NETWORK_BETWEEN,
         servers=ordered,
-        evidence=tuple(dict.fromkeys(fault.place for fault in faults))[:10],
+        evidence=dict.fromkeys(fault.place for fault in faults),
         ended=ended,
     )._replace(effects=tuple(_retransmissions(facts, faults, ordered)))
 
@@ -141,7 +140,7 @@ def _retransmissions(
     }
     if events:
         count = counted(sum(event.times for event in events), "retransmission")
-        evidence = tuple(sorted(event.place for event in events)[:10])
+        evidence = tuple(sorted(event.place for event in events)[:MAX_EVIDENCE])
         text = f"The partition caused {count} on the blocked links."
         yield Effect("retransmissions", text, names, evidence, ended=max(event.last for event in events))
 
@@ -162,8 +161,7 @@ def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
     kind = next(kind for kind in ("rejected", "filtered", "mtu", "blocked") if kind in kinds)
     proving = [fault for fault in faults if fault.kind == kind]
     receiver, senders = faults[0].receiver, tuple(dict.fromkeys(fault.sender for fault in proving))
-    ends = [fault.ended for fault in faults]
-    ended = None if None in ends else max(filter(None, ends))
+    ended = last_end(faults)
     link, span = f"from {servers(senders)} to {server(receiver)}", _span(facts, faults[0].place, ended)
     name, text, advice = _DESCRIBED[kind](proving, link, span)
     return Finding.of(
@@ -172,7 +170,7 @@ def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
         description=text.followed_by(_impact(facts, (receiver, *senders), ended)),
         advice=advice,
         servers=(receiver, *senders),
-        evidence=tuple(dict.fromkeys(place for fault in faults for place in (fault.place, fault.last)))[:10],
+        evidence=dict.fromkeys(place for fault in faults for place in (fault.place, fault.last)),
         ended=ended,
     )
 

@@ -47,7 +47,7 @@ def _of_other_program(failure: HandshakeFailure) -> Finding:
             f"if {client} is a member, check its certificate and its clock", "A capture on the leader shows that."
         ),
         servers=(name,),
-        evidence=tuple(found.abort.place for found in handshakes[:10]),
+        evidence=(found.abort.place for found in handshakes),
     )
 
 
@@ -71,7 +71,7 @@ def _finding(pairs: Sequence[HandshakeFailure], facts: ClusterFacts, evidence: E
         description=description.followed_by(*_reasons(handshakes, invalid), "" if ended else _impact(names, facts)),
         advice=_advice(names, suspect, list(invalid)),
         servers=tuple(names),
-        evidence=tuple(found.abort.place for found in handshakes[:10]),
+        evidence=(found.abort.place for found in handshakes),
         ended=ended,
     )
 

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.diagnosis.words import capital
 from raft_dissect.util.references import Text, joined, template_of
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
-    from raft_dissect.cluster.facts import ServerName
+    from raft_dissect.cluster.facts import LinkFault, ServerName
     from raft_dissect.values import Place
 
 Severity = Literal["problem", "warning", "note"]
@@ -18,6 +19,7 @@ Severity = Literal["problem", "warning", "note"]
 SEVERITIES: tuple[Severity, ...] = ("problem", "warning", "note")
 """Most severe first."""
 
+MAX_EVIDENCE = 10
 MAX_SEPARATE_FINDINGS = 10
 """Maximum number of occurrences that are reported individually. More are merged into one finding."""
 
@@ -130,23 +132,32 @@ class Finding(NamedTuple):
         kind: str,
         description: Description,
         advice: Advice,
-        servers: tuple[ServerName, ...],
-        evidence: tuple[Place, ...],
+        servers: Iterable[ServerName],
+        evidence: Iterable[Place],
         ended: Place | None = None,
     ) -> Finding:
-        """Return a finding whose texts are rendered from their parts, and keep their references to servers."""
+        """Return a finding whose texts are rendered from their parts, and keep their references to servers.
+
+        Repeated servers are dropped, and the evidence is cut to `MAX_EVIDENCE` packets.
+        """
         return cls(
             severity=severity,
             kind=kind,
             text=description.text,
             advice=advice.text,
-            servers=servers,
-            evidence=evidence,
+            servers=tuple(dict.fromkeys(servers)),
+            evidence=tuple(islice(evidence, MAX_EVIDENCE)),
             ended=ended,
             summary=Text(description.summary),
             detail=Text(description.detail),
             action=Text(advice.action),
         )
+
+
+def last_end(faults: Iterable[LinkFault]) -> Place | None:
+    """Return the end of the fault that ended last; None if any is ongoing."""
+    ends = [fault.ended for fault in faults]
+    return None if None in ends else max(filter(None, ends))
 
 
 def last_unless_recurring(times: Sequence[Place], end: Place | None) -> Place | None:

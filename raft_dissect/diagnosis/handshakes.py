@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 def stalled_handshakes(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
     """Yield the running servers whose latest handshakes all went unanswered."""
-    missing = {absence.server for absence in facts.absences if absence.ended is None}
+    missing = facts.still_missing
     missing |= {end for fault in facts.link_faults if fault.ended is None for end in (fault.sender, fault.receiver)}
     for name in (known.name for known in facts.servers if evidence.sees_tls_hellos and known.name not in missing):
         if evidence.at_port(name, "stalled").last_until(evidence.end.time_ns - HANDSHAKE_NS) is None:
@@ -35,5 +35,5 @@ def stalled_handshakes(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
                 ),
                 advice=Advice(f"check whether {server(name)} has run out of file descriptors"),
                 servers=(name,),
-                evidence=tuple(stalled[:10]),
+                evidence=stalled,
             )

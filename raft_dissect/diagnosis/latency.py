@@ -7,6 +7,7 @@ warning therefore needs a large, sustained effect that nothing else in the captu
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.state.backlogs import worked_off_backlog
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, PathFact, ReplicationFact, ServerName, SlowStores
     from raft_dissect.diagnosis.findings import Severity
-    from raft_dissect.values import Place
 
     _Paths = Mapping[tuple[ServerName, ServerName], PathFact]
 
@@ -123,8 +123,10 @@ def _slow_servers(finding: Finding) -> tuple[ServerName, ...]:
 
 def _from_runs(facts: ClusterFacts) -> Iterator[Finding]:
     """Report each follower's latest run of slow writes; in one finding where such runs held up the commits."""
-    latest = {run.follower: run for run in sorted(facts.slow_stores, key=_last) if _is_sustained(facts, run)}
-    left = sorted(latest.values(), key=_last, reverse=True)
+    latest = {
+        run.follower: run for run in sorted(facts.slow_stores, key=attrgetter("last")) if _is_sustained(facts, run)
+    }
+    left = sorted(latest.values(), key=attrgetter("last"), reverse=True)
     while left:
         runs = [run for run in left if run.leader == left[0].leader and run.last >= left[0].first]
         left = [run for run in left if run not in runs]
@@ -132,10 +134,6 @@ def _from_runs(facts: ClusterFacts) -> Iterator[Finding]:
             yield _slow_commits(sorted(runs, key=lambda run: str(run.follower)), facts)
         else:
             yield from (_slow_run(run, facts) for run in runs)
-
-
-def _last(run: SlowStores) -> Place:
-    return run.last
 
 
 def _is_sustained(facts: ClusterFacts, run: SlowStores) -> bool:
@@ -172,7 +170,7 @@ def _slow_commits(runs: Sequence[SlowStores], facts: ClusterFacts) -> Finding:
             f"{duration(seconds_between(first, ended or runs[0].last))} took {'at least ' * facts.estimated}that "
             "long on average.",
         ),
-        advice=Advice(f"check the disks of {servers(names)} with `iostat -x`, and the hosts' CPU load"),
+        advice=_check_disks(names),
         servers=names,
         evidence=(first,),
         ended=ended,
@@ -186,6 +184,10 @@ def _check_follower(name: ServerName, *, is_disk: bool) -> tuple[str, Advice]:
             f"check the disk of {server(name)} with `iostat -x`", "If the disk is fast, check the CPU load."
         )
     return "acknowledge", Advice(f"check the disk, CPU load and network of {server(name)}", _NO_ROUND_TRIPS)
+
+
+def _check_disks(names: Sequence[ServerName]) -> Advice:
+    return Advice(f"check the disks of {servers(names)} with `iostat -x`, and the hosts' CPU load")
 
 
 def _slow_run(run: SlowStores, facts: ClusterFacts) -> Finding:
@@ -341,7 +343,7 @@ def _slow_disks(awaited: Sequence[_Follower], least: Spread, measured: float | N
     first = awaited[0]
     names = (*(follower.name for follower in awaited), first.pair.leader)
     times = ", ".join(f"{server(follower.name)}: {duration(follower.own)}" for follower in awaited)
-    action, advice = "persist", Advice(f"check the disks of {servers(names)} with `iostat -x`, and the hosts' CPU load")
+    action, advice = "persist", _check_disks(names)
     if first.round_trip is None and not first.is_always_slow:
         action, advice = (
             "acknowledge",

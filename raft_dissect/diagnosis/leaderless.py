@@ -61,6 +61,10 @@ _EVEN = {
     4: "Four voters tolerate only one failure, the same as three.",
 }
 """Remarks for clusters with an even number of voters, keyed by that number."""
+_STALL = (
+    "check what blocked {leader}: its disk, its memory, a paused container, or a long SQL statement (in cowsql, and in "
+    "dqlite before v1.18.3)"
+)
 _LEADER_ABSENCES: dict[AbsenceKind, tuple[str, Advice]] = {
     "down": (
         "{leader} went down",
@@ -74,22 +78,14 @@ _LEADER_ABSENCES: dict[AbsenceKind, tuple[str, Advice]] = {
         "{leader} was cut off from its followers{time}",
         Advice("check the network and the firewalls between {leader} and the others"),
     ),
-    "hung": (
-        "the process of {leader} hung{time}, while its host kept sending TCP ACKs",
-        Advice(
-            "check what blocked {leader}: its disk, its memory, a paused container, or a long SQL statement "
-            "(in cowsql, and in dqlite before v1.18.3)"
-        ),
-    ),
+    "hung": ("the process of {leader} hung{time}, while its host kept sending TCP ACKs", Advice(_STALL)),
     "unresponsive": (
         "{leader} was unresponsive{time}",
         Advice("check the process of {leader}, and the network to it"),
     ),
 }
 _ENCRYPTED_STALL = Advice(
-    "check what blocked {leader}: its disk, its memory, a paused container, or a long SQL statement "
-    "(in cowsql, and in dqlite before v1.18.3)",
-    "To look for long statements, run `sudo raft-dissect live --process auto --clients` on the leader.",
+    _STALL, "To look for long statements, run `sudo raft-dissect live --process auto --clients` on the leader."
 )
 
 
@@ -130,8 +126,8 @@ def _single(facts: ClusterFacts, interval: Leaderless) -> Finding:
         "no_leader",
         without_leader(facts, interval),
         why.advice,
-        tuple(dict.fromkeys((*leaders, *why.servers))),
-        tuple(place for place in (interval.first, interval.last) if place.frame),
+        (*leaders, *why.servers),
+        (place for place in (interval.first, interval.last) if place.frame),
         ended=None if interval.ended_by == "capture_end" else interval.last,
     )
 
@@ -155,8 +151,8 @@ def _merged(facts: ClusterFacts, times: Sequence[Leaderless]) -> Finding:
             f"the leader {ends}",
         ),
         ADVICE[causes[0][0]],
-        tuple(dict.fromkeys((*(leadership.leader for leadership in facts.leaders), *candidates))),
-        tuple(period.first for period in times[:10]),
+        (*(leadership.leader for leadership in facts.leaders), *candidates),
+        (period.first for period in times),
         ended=None if times[-1].ended_by == "capture_end" else last,
     )
 
@@ -176,7 +172,7 @@ def lost_quorums(facts: ClusterFacts) -> Iterator[Finding]:
             ),
             advice=_advice(members, is_ongoing=False),
             servers=tuple(sorted((absence.server for absence in members.missing), key=str)),
-            evidence=tuple(sorted(absence.place for absence in members.missing)),
+            evidence=sorted(absence.place for absence in members.missing),
             ended=ended,
         )
 

@@ -59,7 +59,7 @@ def two_leaders(facts: ClusterFacts) -> Iterator[Finding]:
                 "Check whether one lost its persisted term or vote, or whether two clusters share server ids.",
             ),
             names,
-            tuple(leadership.first for leadership in leaderships[:10]),
+            (leadership.first for leadership in leaderships),
         )
 
 
@@ -97,7 +97,7 @@ def slow_votes(facts: ClusterFacts) -> Iterator[Finding]:
             "reduce the latency between the servers, or raise the election timeout if the product has a setting for it"
         ),
         names,
-        tuple(election.place for election in _votes(facts)[:10]),
+        (election.place for election in _votes(facts)),
     )
 
 
@@ -123,7 +123,7 @@ def election_storms(facts: ClusterFacts) -> Iterator[Finding]:
             ),
             Advice(f"check the network connections of {servers(names[:3])}", pre_vote_hint(facts)),
             names,
-            tuple(election.place for election in storm[:10]),
+            (election.place for election in storm),
         )
 
 
@@ -150,7 +150,7 @@ def refused_candidates(facts: ClusterFacts) -> Iterator[Finding]:
                 f"check that the leader's heartbeats reach {server(candidate)}, and that it is still a cluster member"
             ),
             (candidate,),
-            tuple(election.place for election in refused[:10]),
+            (election.place for election in refused),
         )
 
 
@@ -200,7 +200,7 @@ def frequent_leader_changes(facts: ClusterFacts) -> Iterator[Finding]:
         Description(what, context=planned),
         advice,
         names,
-        tuple(leadership.first for leadership in leaderships[1:11]),
+        (leadership.first for leadership in leaderships[1:]),
         ended=last_unless_recurring([leadership.first for leadership in leaderships[1:]], facts.end),
     )
 

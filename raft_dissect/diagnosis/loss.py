@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.findings import Advice, Description, Finding
+from raft_dissect.diagnosis.findings import Advice, Description, Finding, last_end
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.util.units import counted
 
@@ -43,7 +43,7 @@ def _retransmissions(path: PathFact) -> Finding:
         ),
         advice=Advice("if writes are slow, check the interfaces of both hosts for errors and drops with `ip -s link`"),
         servers=(path.sender, path.receiver),
-        evidence=tuple(event.place for event in events[:10]),
+        evidence=(event.place for event in events),
         ended=events[-1].last if events else path.place,
     )
 
@@ -68,7 +68,6 @@ def _finding(name: ServerName, faults: Sequence[LinkFault]) -> Finding:
         where, check = f"at {server(name)}, on its links to {servers(peers)}", f"the interface of {server(name)}"
     else:
         where, check = f"between {servers((name, *peers))}", "the interfaces of both hosts and the path between them"
-    ends = [fault.ended for fault in faults]
     return Finding.of(
         severity="warning",
         kind="retransmissions",
@@ -78,6 +77,6 @@ def _finding(name: ServerName, faults: Sequence[LinkFault]) -> Finding:
         ),
         advice=Advice(f"check {check} for errors and drops, for example with `ip -s link`"),
         servers=(name, *peers),
-        evidence=tuple(dict.fromkeys(place for fault in faults for place in (fault.place, fault.last)))[:10],
-        ended=None if None in ends else max(filter(None, ends)),
+        evidence=dict.fromkeys(place for fault in faults for place in (fault.place, fault.last)),
+        ended=last_end(faults),
     )

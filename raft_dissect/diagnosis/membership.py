@@ -53,7 +53,7 @@ def _failed(transfers: Sequence[Transfer], when: str) -> Finding:
         ),
         _advice(first),
         (first.leader, first.target),
-        tuple(transfer.place for transfer in transfers[:10]),
+        (transfer.place for transfer in transfers),
     )
 
 
@@ -123,7 +123,7 @@ def flapping_voters(facts: ClusterFacts) -> Iterator[Finding]:
                     "LXD, Incus and go-dqlite demote voters that are offline.",
                 ),
                 (id_,),
-                tuple(places[:10]),
+                places,
             )
 
 

@@ -82,8 +82,8 @@ def _finding(facts: ClusterFacts, found: Health, times: Sequence[Absence]) -> Fi
         kind=_KINDS[last.kind],
         description=Description(what, evidence, context="" if last.ended else impact_on(found, name)),
         advice=advice,
-        servers=tuple(dict.fromkeys((name, *_observers(facts, name)))),
-        evidence=tuple(absence.place for absence in times[:10]),
+        servers=(name, *_observers(facts, name)),
+        evidence=(absence.place for absence in times),
         ended=None if _may_recur(facts, times) else last.ended and max(last.ended, last.reached or last.ended),
     )
 

@@ -13,7 +13,7 @@ from raft_dissect.util.units import NEVER_NS, counted, duration
 if TYPE_CHECKING:
     from collections.abc import Container, Iterator, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, PathEvent, PathFact, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, PathEvent, ServerName
     from raft_dissect.util.percentiles import Spread
     from raft_dissect.values import Place
 
@@ -53,7 +53,7 @@ def failed_connections(facts: ClusterFacts) -> Iterator[Finding]:
             Description(f"{server(path.sender)} could not connect to {server(path.receiver)}", how, context=never),
             advice,
             (path.sender, path.receiver),
-            _evidence(path, "refused", "unanswered"),
+            (event.place for event in path.events if event.kind in ("refused", "unanswered")),
         )
 
 
@@ -95,7 +95,7 @@ def _broken(
         ),
         advice,
         names,
-        tuple(end.place for end in ends[:10]),
+        (end.place for end in ends),
         ended=last_unless_recurring([end.place for end in ends], facts.end),
     )
 
@@ -137,7 +137,7 @@ def stalled_receivers(facts: ClusterFacts) -> Iterator[Finding]:
             ),
             Advice(f"check whether the process of {server(path.receiver)} is blocked, for example on its disk"),
             (path.receiver, path.sender),
-            tuple(event.place for event in stalls[:10]),
+            (event.place for event in stalls),
         )
 
 
@@ -170,7 +170,3 @@ def high_round_trip(sender: ServerName, receiver: ServerName, seconds: Spread, p
         (sender, receiver),
         (place,),
     )
-
-
-def _evidence(path: PathFact, *kinds: str) -> tuple[Place, ...]:
-    return tuple(event.place for event in path.events if event.kind in kinds)[:10]

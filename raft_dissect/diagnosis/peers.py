@@ -46,7 +46,7 @@ def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
         description=Description(f"no leader is visible {_where(facts)}", f"{describe(missing)}{links}", context=hedge),
         advice=advice,
         servers=(*observers, *names),
-        evidence=tuple(sorted(absence.place for absence in missing))[:10],
+        evidence=sorted(absence.place for absence in missing),
     )
 
 
@@ -102,43 +102,30 @@ def _fell_silent(leader: ServerName, gap: LeaderUnknown, evidence: Evidence) -> 
 
 
 def _lost_contact(facts: ClusterFacts, gap: LeaderUnknown, missing: Sequence[Absence]) -> Finding:
-    names = tuple(dict.fromkeys(absence.server for absence in missing))
-    observers = _observers(facts, names)
-    return Finding.of(
-        severity="warning",
-        kind="peers_down",
-        description=Description(
-            f"no leader was visible {_where(facts)} for {duration(seconds_between(gap.first, gap.last))}",
-            describe(list({absence.server: absence for absence in missing}.values()), is_ongoing=False),
-        ),
-        advice=Advice(f"check {_own_side(observers)} first, then {servers(names)}")
-        if any(absence.evidence == "isolated" for absence in missing)
-        else Advice(f"check what {servers(names)} have in common: a host, a storage system, or a network"),
-        servers=(*observers, *names),
-        evidence=tuple(sorted(absence.place for absence in missing))[:10],
-        ended=gap.last,
-    )
+    summary = f"no leader was visible {_where(facts)} for {duration(seconds_between(gap.first, gap.last))}"
+    return _lost_peers(facts, missing, summary, gap.last)
 
 
 def _unanswered(facts: ClusterFacts, missing: Sequence[Absence]) -> Finding:
     """Describe a loss of contact that did not hide the leader. The absences are all ongoing, or have all ended."""
     names, ended = tuple(dict.fromkeys(absence.server for absence in missing)), missing[-1].ended
-    observers = _observers(facts, names)
-    latest = list({absence.server: absence for absence in missing}.values())
     longest = max(seconds_of(facts, absence) for absence in missing)
-    return Finding.of(
-        severity="warning",
-        kind="peers_down",
-        description=Description(
-            f"contact with {servers(names)} {'was' if ended else 'has been'} lost for {duration(longest)}",
-            describe(latest, is_ongoing=not ended),
-            context="No other host responded, so the fault may be on either side.",
-        ),
-        advice=Advice(f"check {_own_side(observers)} first, then {servers(names)}"),
-        servers=(*observers, *names),
-        evidence=tuple(sorted(absence.place for absence in missing))[:10],
-        ended=ended,
-    )
+    summary = f"contact with {servers(names)} {'was' if ended else 'has been'} lost for {duration(longest)}"
+    return _lost_peers(facts, missing, summary, ended, "No other host responded, so the fault may be on either side.")
+
+
+def _lost_peers(
+    facts: ClusterFacts, missing: Sequence[Absence], summary: str, ended: Place | None, context: str = ""
+) -> Finding:
+    latest = {absence.server: absence for absence in missing}
+    names = tuple(latest)
+    observers = _observers(facts, names)
+    advice = Advice(f"check what {servers(names)} have in common: a host, a storage system, or a network")
+    if any(absence.evidence == "isolated" for absence in missing):
+        advice = Advice(f"check {_own_side(observers)} first, then {servers(names)}")
+    description = Description(summary, describe(list(latest.values()), is_ongoing=not ended), context)
+    places = sorted(absence.place for absence in missing)
+    return Finding.of("warning", "peers_down", description, advice, (*observers, *names), places, ended)
 
 
 def _own_side(observers: Sequence[ServerName]) -> str:
@@ -157,7 +144,7 @@ def _silent_leader(gap: LeaderUnknown, before: ServerName, after: ServerName) ->
         ),
         advice=Advice(f"check the logs and the load of {server(before)} and of this host at that time"),
         servers=(before,),
-        evidence=tuple(place for place in (gap.first, gap.last) if place.frame),
+        evidence=(place for place in (gap.first, gap.last) if place.frame),
         ended=gap.last,
     )
 

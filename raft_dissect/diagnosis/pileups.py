@@ -30,7 +30,7 @@ go-dqlite uses three file descriptors per connection, and the usual limit is 102
 
 def pileups(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
     """Yield a finding for each host that has a growing or very large number of idle connections to a server."""
-    missing = {absence.server for absence in facts.absences if absence.ended is None}
+    missing = facts.still_missing
     for client, name, route in evidence.visits:
         if len(route.open) < _MIN_LEAKED or facts.server(name) is None or not missing.isdisjoint((client, name)):
             continue
@@ -73,5 +73,5 @@ def _finding(host: str, name: ServerName, leaked: Sequence[Place], idle: Sequenc
             f"A restart releases them, but the program may be a member. {SAFE_RESTART}",
         ),
         servers=(name,),
-        evidence=tuple(sorted(idle)[:10]),
+        evidence=sorted(idle),
     )

@@ -12,27 +12,10 @@ from raft_dissect.util.units import counted, duration
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, ReplicationFact, Truncation
+    from raft_dissect.cluster.facts import ClusterFacts, Truncation
 
 _CATCH_UP_SECONDS = 5.0
 """Minimum duration of a reported catch-up."""
-
-
-def is_silent(facts: ClusterFacts, pair: ReplicationFact) -> bool:
-    """Whether a follower sent no response, and the capture would have shown one.
-
-    A response would have been visible if the follower's host acknowledged the requests, and the capture contains other
-    followers' responses to the same leader.
-    """
-    if pair.answered:
-        return False
-    acknowledged = any(
-        path.round_trip_seconds is not None
-        for path in facts.paths
-        if (path.sender, path.receiver) == (pair.leader, pair.follower)
-    )
-    others = any(other.answered for other in facts.replication if other.leader == pair.leader)
-    return acknowledged and others
 
 
 def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
@@ -118,7 +101,7 @@ def failed_writes(facts: ClusterFacts) -> Iterator[Finding]:
                 "A server that is shutting down causes this too.",
             ),
             (follower,),
-            tuple(rejection.place for rejection in failed if rejection.by == follower)[:10],
+            (rejection.place for rejection in failed if rejection.by == follower),
             ended=stored,
         )
 
@@ -148,5 +131,5 @@ def _truncated(what: str, truncations: Sequence[Truncation]) -> Finding:
         Description(f"{server(follower)} truncated {what}"),
         Advice("no action is needed: Raft overwrites uncommitted entries after a change of leader"),
         (follower, *dict.fromkeys(truncation.leader for truncation in truncations)),
-        tuple(truncation.place for truncation in truncations[:10]),
+        (truncation.place for truncation in truncations),
     )

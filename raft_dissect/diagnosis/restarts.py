@@ -93,7 +93,7 @@ def _loop(facts: ClusterFacts, name: ServerName, outages: Sequence[Absence]) -> 
         ),
         advice=Advice(f"check the disk of {server(name)}, and its log from just before each exit"),
         servers=(name,),
-        evidence=(outages[0].place, *starts[:9]),
+        evidence=(outages[0].place, *starts),
         ended=last if is_over else None,
     )
 
@@ -155,7 +155,7 @@ def _short_outages(facts: ClusterFacts, name: ServerName, times: Sequence[Absenc
             "If there was none, look for a firewall or a proxy that closes its connections.",
         )
     kind = "server_restarted" if was_restarted else "connections_lost"
-    places = tuple(absence.place for absence in times[:10])
+    places = [absence.place for absence in times]
     seconds = max(_unseen_election(facts, absence) for absence in times) if was_restarted else 0.0
     if seconds >= facts.timing.hung_ns / SECOND_NS:
         text = text._replace(

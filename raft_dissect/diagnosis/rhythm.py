@@ -37,10 +37,6 @@ def slow_encrypted_links(facts: ClusterFacts, evidence: Evidence) -> Iterator[Fi
                 yield high_round_trip(known.name, peer, spread, last)
 
 
-def _current_leader(facts: ClusterFacts) -> Leadership | None:
-    return next((found for found in reversed(facts.leaders) if found.ended_by == "capture_end"), None)
-
-
 def _followers(leader: Leadership, evidence: Evidence) -> list[ServerName]:
     return list(dict.fromkeys(link.sender for link in evidence.links(leader.leader) if link.sender != leader.leader))
 
@@ -53,7 +49,7 @@ def _is_disturbed(name: ServerName, since_ns: int, facts: ClusterFacts) -> bool:
 
 def stalling_followers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
     """Yield the followers that keep pausing, each time too briefly to count as hung."""
-    leader, end_ns = _current_leader(facts), evidence.end.time_ns
+    leader, end_ns = facts.current_leader, evidence.end.time_ns
     if leader is None:
         return
     since_ns = max(leader.first.time_ns, evidence.since_ns, end_ns - _RECENT_NS)
@@ -63,8 +59,9 @@ def stalling_followers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
     for name in [name for name in _followers(leader, evidence) if name not in receiving]:
         stalls = list(_stalls(name, leader.leader, since_ns, evidence))
         # A server that is cut off is silent between its vote requests; those pauses are not stalls.
-        is_missing = any(absence.server == name and absence.ended is None for absence in facts.absences)
-        is_campaigning = is_missing and any(election.candidate == name for election in facts.elections[-1:])
+        is_campaigning = name in facts.still_missing and any(
+            election.candidate == name for election in facts.elections[-1:]
+        )
         if len(stalls) < _MIN_STALLS or is_campaigning or _is_disturbed(name, since_ns, facts):
             continue
         seconds = [seconds_between(*stall) for stall in stalls]
@@ -89,7 +86,7 @@ def stalling_followers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
             ),
             advice=advice,
             servers=(name,),
-            evidence=tuple(last for _, last in stalls[:10]),
+            evidence=(last for _, last in stalls),
             ended=stalls[-1][1] if end_ns - stalls[-1][1].time_ns > thresholds.RECENT_NS else None,
         )
 
@@ -122,7 +119,7 @@ def _vote_requests(
 
 def ignored_candidates(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
     """Yield the servers whose vote requests the leader answers, but to which it never sends a heartbeat."""
-    leader, end_ns = _current_leader(facts), evidence.end.time_ns
+    leader, end_ns = facts.current_leader, evidence.end.time_ns
     if leader is None:
         return
     recently = max(leader.first.time_ns, end_ns - _RECENT_NS), end_ns - thresholds.JUST_NOW_NS
@@ -145,5 +142,5 @@ def ignored_candidates(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
                 "(`raft-dissect explain membership`).",
             ),
             servers=(name,),
-            evidence=tuple(rounds[:10]),
+            evidence=rounds,
         )

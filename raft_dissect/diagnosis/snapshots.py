@@ -77,7 +77,7 @@ def repeated_snapshots(facts: ClusterFacts) -> Iterator[Finding]:
             ),
             advice,
             (follower, leader),
-            tuple(snapshot.started for snapshot in snapshots[:10]),
+            (snapshot.started for snapshot in snapshots),
             ended=last_unless_recurring([snapshot.started for snapshot in snapshots], facts.end),
         )
 
@@ -168,7 +168,7 @@ def failed_snapshots(facts: ClusterFacts) -> Iterator[Finding]:
             ),
             Advice(f"check the log of {server(follower)} and its connection to {server(leader)} at that time"),
             (follower, leader),
-            tuple(snapshot.started for snapshot in failed[:10]),
+            (snapshot.started for snapshot in failed),
         )
 
 
@@ -197,7 +197,7 @@ def snapshots_too_large(facts: ClusterFacts) -> Iterator[Finding]:
                 f"If it does, shrink the database, or give it a build with dqlite v1.18.6. {SAFE_RESTART}",
             ),
             (follower, leader),
-            tuple(snapshot.started for snapshot in cut[:10]),
+            (snapshot.started for snapshot in cut),
         )
 
 

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.cluster.thresholds import STALE_NS, TOGETHER_NS, WRITING_NS
 from raft_dissect.diagnosis.clients import quoted
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
-from raft_dissect.diagnosis.words import listed, seconds_between, server
+from raft_dissect.diagnosis.words import first_few, listed, seconds_between, server
 from raft_dissect.observed.activity import PAUSE_NS
-from raft_dissect.util.units import SECOND_NS, counted, duration
+from raft_dissect.util.units import SECOND_NS, duration
 from raft_dissect.wire.releases import DQLITE
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ This is an upper bound: LXD since 5.0 and Incus give up after 30 s. Their next s
 """
 _HUNG_STALE_NS = 30 * SECOND_NS
 """A hung server may still respond, so its clients are given more time before they count as stale."""
-_MAX_LISTED = 3
+
 _ALWAYS_QUICK = frozenset(("BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"))
 _SPEED_UP = Advice(
     "add an index for this statement or split it, or report it to the application's developers",
@@ -162,7 +162,7 @@ def _blocked(
         ),
         advice=_SPEED_UP if is_release_known else _CHECK_RELEASE,
         servers=(name,),
-        evidence=tuple(place for place in (request.place, wait.answered) if place is not None),
+        evidence=(place for place in (request.place, wait.answered) if place is not None),
         ended=ended,
     )
 
@@ -224,7 +224,7 @@ def _unanswered(facts: ClusterFacts, evidence: Evidence) -> Iterator[tuple[Serve
     A client's FIN is visible only if the server's host still acknowledges segments.
     """
     hung = _hung(facts)
-    missing = {absence.server for absence in facts.absences if absence.ended is None}
+    missing = facts.still_missing
     for name, clients in evidence.clients:
         for session in clients.sessions:
             if session.is_waiting and session.observed.end is None and name in missing:
@@ -253,8 +253,7 @@ def _active_hosts(evidence: Evidence, leader: Leadership) -> set[str]:
 
 
 def _stale(name: ServerName, stale: Sequence[_Waiting], leader: Leadership, end: Place, *, is_written: bool) -> Finding:
-    more = [counted(len(stale) - _MAX_LISTED, "other")] if len(stale) > _MAX_LISTED else []
-    clients = listed([*(str(waiting.client) for waiting in stale[:_MAX_LISTED]), *more])
+    clients = first_few([str(waiting.client) for waiting in stale])
     is_single, is_read = len(stale) == 1, any(waiting.is_read for waiting in stale)
     verb = ("waits" if is_single else "wait") if is_read else f"{'seems' if is_single else 'seem'} to wait"
     idle = "" if is_written else ", and nothing is being written"
@@ -272,5 +271,5 @@ def _stale(name: ServerName, stale: Sequence[_Waiting], leader: Leadership, end:
             "Do not restart a client that is also a voter: with a server missing, that can lose quorum.",
         ),
         servers=(name,),
-        evidence=tuple(waiting.asked for waiting in stale[:MAX_SEPARATE_FINDINGS]),
+        evidence=(waiting.asked for waiting in stale),
     )

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.values import Place
 
+_FEW = 3
 REASONS: dict[RefusalReason, str] = {
     "log_behind": "the candidate's log is behind",
     "has_leader": "the voter already has a leader",
@@ -51,6 +52,11 @@ def listed(names: Sequence[ServerName], last: str = "and") -> str:
     """Join names: "1, 2 and 3"."""
     before, end = ", ".join(map(str, names[:-1])), str(names[-1])
     return f"{before} {last} {end}" if before else end
+
+
+def first_few(items: Sequence[str]) -> str:
+    """Join the first three items, and count the rest: "a, b, c and 2 others"."""
+    return listed([*items[:_FEW], *([counted(len(items) - _FEW, "other")] if len(items) > _FEW else [])])
 
 
 def capital(sentence: str) -> str:

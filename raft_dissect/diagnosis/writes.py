@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.clients import quoted
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
-from raft_dissect.diagnosis.words import listed, seconds_between, server, servers
+from raft_dissect.diagnosis.words import first_few, seconds_between, server, servers
 from raft_dissect.observed.client_activity import QUIET_NS, may_be_equal
 from raft_dissect.util.units import counted, duration
 
@@ -22,7 +22,8 @@ if TYPE_CHECKING:
 _MIN_FAILURES = 3
 _NOTABLE_HOLD_NS = 100_000_000
 """A lock held for this long is reported as a note, even if it caused only one statement to fail."""
-_MAX_CANDIDATES = 3
+
+_CLOSE_IT = "Closing its connection rolls the transaction back, and needs no restart (`raft-dissect explain locks`)."
 _DISK = Advice("check the disk of {names} with `df -h` and `dmesg`, and the size of the database")
 _CORRUPT = Advice(
     "check the log of {names}",
@@ -110,7 +111,7 @@ def _seen_holder(holder: Request, refusal: Refusal | None, *, is_ongoing: bool) 
 def _end_holder(client: str) -> Advice:
     return Advice(
         f"find the process of client {client} with `ss -tnp` on its host, and end its transaction",
-        "Closing its connection rolls the transaction back, and needs no restart (`raft-dissect explain locks`).",
+        _CLOSE_IT,
     )
 
 
@@ -122,12 +123,11 @@ def _unseen_holder(evidence: Evidence, name: ServerName, run: FailureRun) -> tup
         return who, _end_holder(idle[0])
     advice = Advice(
         f"list the clients of {server(name)} with `ss -tnp`, and find the one with an open transaction",
-        "Closing its connection rolls the transaction back, and needs no restart (`raft-dissect explain locks`).",
+        _CLOSE_IT,
     )
     if not idle:
         return "The capture does not show the holder.", advice
-    more = [counted(len(idle) - _MAX_CANDIDATES, "other")] if len(idle) > _MAX_CANDIDATES else []
-    candidates = listed([*idle[:_MAX_CANDIDATES], *more])
+    candidates = first_few(idle)
     return f"The holder is likely among the clients that have been idle since before the capture: {candidates}.", advice
 
 

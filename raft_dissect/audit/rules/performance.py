@@ -13,7 +13,6 @@ from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.timers import TIMEOUT_NOTE
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import id_of, server
-from raft_dissect.diagnosis.replication import is_silent
 from raft_dissect.diagnosis.words import capital, seconds_between
 from raft_dissect.util.units import SECOND_NS, counted, duration, size
 from raft_dissect.values.steady import STEADY_FIELDS
@@ -163,7 +162,7 @@ class PerformanceRules(Group):
             self.judge.hold(SILENT)
         elif timeout is None:
             self.judge.skip(SILENT, "unknown_timers")
-        elif not is_silent(facts, pair):
+        elif not _is_silent(facts, pair):
             self.judge.skip(SILENT, "other_direction")
         elif self.knowledge.holes.overlap_sender(pair.place.time_ns, pair.last.time_ns, id_of(pair.follower)):
             self.judge.skip(SILENT, "gap")
@@ -281,3 +280,20 @@ def _by_leader(pairs: Iterable[ReplicationFact]) -> dict[ServerName, list[Replic
     for pair in pairs:
         found.setdefault(pair.leader, []).append(pair)
     return found
+
+
+def _is_silent(facts: ClusterFacts, pair: ReplicationFact) -> bool:
+    """Whether a follower sent no response, and the capture would have shown one.
+
+    A response would have been visible if the follower's host acknowledged the requests, and the capture contains other
+    followers' responses to the same leader.
+    """
+    if pair.answered:
+        return False
+    acknowledged = any(
+        path.round_trip_seconds is not None
+        for path in facts.paths
+        if (path.sender, path.receiver) == (pair.leader, pair.follower)
+    )
+    others = any(other.answered for other in facts.replication if other.leader == pair.leader)
+    return acknowledged and others

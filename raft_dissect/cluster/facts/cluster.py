@@ -128,6 +128,16 @@ class ClusterFacts(NamedTuple):
         """The last configuration that was not rolled back; None when none was seen."""
         return next((fact for fact in reversed(self.configurations) if fact.committed is not False), None)
 
+    @property
+    def current_leader(self) -> Leadership | None:
+        """The leadership that lasts until the end of the capture, if any."""
+        return next((found for found in reversed(self.leaders) if found.ended_by == "capture_end"), None)
+
+    @property
+    def still_missing(self) -> set[ServerName]:
+        """The servers with an absence that has not ended."""
+        return {absence.server for absence in self.absences if absence.ended is None}
+
     def server(self, name: ServerName) -> ServerFact | None:
         """Return the server with this name; None if the cluster has none."""
         return next((server for server in self.servers if server.name == name), None)

@@ -37,7 +37,7 @@ _NOISE = 0.05
 
 def backlogs(facts: ClusterFacts, evidence: Evidence) -> tuple[Backlog, ...]:
     """Return the backlogs of the running followers, measured from acknowledgements or estimated from TLS traffic."""
-    missing = {absence.server for absence in facts.absences if absence.ended is None}
+    missing = facts.still_missing
     found = (*(backlog for backlog in facts.backlogs if not _follows_returns(backlog, facts)), *_acknowledged(facts))
     known = missing | {backlog.follower for backlog in found}
     transfers = {backlog.follower: backlog for backlog in _transfers(facts, evidence) if backlog.follower not in known}
@@ -49,10 +49,9 @@ def _transfers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Backlog]:
 
     A member that joins or returns says nothing until its snapshot is complete, so a late capture shows only this.
     """
-    leader = next((found.leader for found in reversed(facts.leaders) if found.ended_by == "capture_end"), None)
-    if leader is None:
+    if facts.current_leader is None:
         return
-    end_ns = evidence.end.time_ns
+    leader, end_ns = facts.current_leader.leader, evidence.end.time_ns
     recently_ns = end_ns - facts.timing.following_ns
     for receiver, route in ((to, route) for name, to, route in evidence.contacts if name == leader):
         responded = evidence.raft_from(receiver, leader).last_until(end_ns)

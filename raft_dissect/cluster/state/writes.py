@@ -95,10 +95,9 @@ def _slow_stores(
 
 def _doubts(facts: ClusterFacts, evidence: Evidence) -> Iterator[WriteDoubt]:
     """Yield the signs of trouble with the current leader's latest writes, most serious first."""
-    leader = next((found.leader for found in reversed(facts.leaders) if found.ended_by == "capture_end"), None)
-    if leader is None:
+    if facts.current_leader is None:
         return
-    end_ns = evidence.end.time_ns
+    leader, end_ns = facts.current_leader.leader, evidence.end.time_ns
     activities = [clients for name, clients in evidence.clients if name == leader]
     for clients in activities:
         yield from _failing(clients, facts, end_ns)
