@@ -43,6 +43,7 @@ class Limit(NamedTuple):
 
 _DAMAGED = "reported as damage and skipped; exit code 3"
 _DECOMPRESS = "refused with exit code 3; decompress the file first"
+_REFUSED = "refused with exit code 3"
 _GAP = "`limit` diagnostic; the missing bytes become a gap"
 _NO_TEXT = "further statements are listed without their text"
 _MERGED = "the groups that took least time are merged into one"
@@ -129,6 +130,11 @@ LIMITS = {
     "Member lists": (
         Limit("file of `--members`", "capture.member_files:MAX_BYTES", _size, "refused"),
         Limit("list in a Cluster response", "streams.member_lists:_MAX_WORDS", _words, "the list is not used"),
+    ),
+    "Data directories": (
+        Limit("folders searched", "disk.sources:_MAX_SEARCHED_FOLDERS", _count, _REFUSED),
+        Limit("summaries of an input's files", "disk.sources:_MAX_RETAINED_BYTES", _size, _REFUSED),
+        Limit("segment file", "disk.segments:_MAX_FILE_BYTES", _size, "no start is predicted"),
     ),
     "SQL of clients": (
         Limit("request that a finding quotes", "observed.client_activity:MAX_TEXT", _size, "the rest is not read"),
