@@ -41,6 +41,8 @@ _COPY_NS = 500_000_000
 """Identical requests within this time are one request captured at several points, such as the ports of a bridge."""
 _UNANSWERED_REQUESTS = 3
 """This many consecutive requests prove that the target did not reply."""
+_PROBING_NS = 4_000_000_000
+"""The requests for the absent targets of a round of probes end within this time."""
 _IPV4_KINDS: dict[int, HostNoticeKind] = {3: "rejected", 4: "too_big", 9: "rejected", 10: "rejected", 13: "rejected"}
 """Notice kind by "destination unreachable" code. Port unreachable (3) means a firewall, since hosts send RST."""
 _IPV6_KINDS: dict[int, HostNoticeKind] = {1: "rejected", 4: "rejected", 5: "rejected", 6: "rejected"}
@@ -66,6 +68,7 @@ class Notices:
         self._observed = observed
         self._resolutions: dict[tuple[str, str], _Resolution] = {}  # by (requester, target)
         self._last_request_ns: dict[str, int] = {}  # when each host last sent a request, which shows that it is up
+        self._probed_ns: dict[str, int] = {}  # when each host last sent a probe of `health`
 
     def feed(self, packet: Packet) -> None:
         """Process a packet."""
@@ -105,6 +108,17 @@ class Notices:
         # A reset may come from any host that wrongly receives the packets for this address.
         if hops == _INITIAL_HOPS and not is_reset and any(data[6:12]):
             self._observed.sources.note(host_text(source), Claim(place, data[6:12].hex(":"), is_unsolicited=False))
+
+    def probed(self, requester: str, time_ns: int) -> None:
+        """Record a probe of `health`, which probes all members at once.
+
+        Neighbour requests cannot be marked like probes. So no series of this host begins during the round.
+        """
+        self._probed_ns[requester] = time_ns
+        trim(self._probed_ns, _MAX_ASKED)
+        for key, resolution in [*self._resolutions.items()]:
+            if key[0] == requester and resolution.times < _UNANSWERED_REQUESTS:
+                del self._resolutions[key]
 
     def _claims(self, host: bytes, mac: bytes, place: Place, *, is_unsolicited: bool) -> None:
         if any(host) and any(mac):
@@ -171,6 +185,8 @@ class Notices:
             return
         self._resolutions.pop(key, None)
         if resolution is None or place.time_ns - resolution.last.time_ns > _ASKED_AGAIN_NS:
+            if requester in self._probed_ns and place.time_ns - self._probed_ns[requester] <= _PROBING_NS:
+                return
             resolution = _Resolution(place, place, 0)
         before_ns = resolution.last_seen_ns
         last_seen_ns = max(self._last_seen_ns(address) or 0, self._last_request_ns.get(target, 0))

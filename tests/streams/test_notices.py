@@ -72,6 +72,15 @@ def test_three_unanswered_requests_mean_unresolved(request_: bytes, asker: str, 
     assert emitted([request_] * 4) == [("unresolved", host, asker, 1, 3, 3), ("unresolved", host, asker, 1, 4, 4)]
 
 
+def test_the_requests_that_accompany_a_probe_are_no_evidence() -> None:
+    """`health --probe` at server 1 reaches a third member, and finds server 2 switched off."""
+    segment = tcp(Address(ONE, 40000), Address(ROUTER, 9001), 1, 0, SYN, b"", options=bytes.fromhex("0204 0265"))
+    probe = ASKED[:12] + b"\x08\x00" + ipv4(ONE, ROUTER, segment)
+    assert emitted([ASKED, probe, ASKED, ASKED] * 3) == []
+    assert len(emitted([probe, *[ASKED] * 7])) == 1  # the last three are its server's own
+    assert len(emitted([*[ASKED] * 3, probe, ASKED])) == 2
+
+
 def test_unresolved_is_detected_in_a_cooked_capture() -> None:
     cooked = bytearray(linux_sll(ASKED[14:]))
     cooked[14:16] = b"\x08\x06"
