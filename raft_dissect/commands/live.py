@@ -153,9 +153,10 @@ def open_metrics(options: argparse.Namespace, running: RunningTime, stack: ExitS
     from raft_dissect.live.metrics import MetricsError, MetricsView
 
     try:
-        view = stack.enter_context(MetricsView(options.metrics, clock=running.present_ns, start=False))
+        view = MetricsView(options.metrics, clock=running.present_ns, start=False, names=dict(options.name))
     except MetricsError as error:
         raise UnavailableError("--metrics", str(error)) from error
+    stack.enter_context(view)
     complain(f"serving metrics at {view.url}")
     return [view]
 

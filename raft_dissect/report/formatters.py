@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 def latest_role(fact: ServerFact, writer: Writer, facts: ClusterFacts) -> str:
     configuration = facts.configuration
     if not fact.roles:
-        return writer.nothing
+        return next((member.role for name, member in facts.listed if name == fact.name and member.role), writer.nothing)
     if configuration and all(member.id != fact.name for member in configuration.servers):
         return "removed"
     return str(fact.roles[-1])

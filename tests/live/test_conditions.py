@@ -19,6 +19,7 @@ from raft_dissect.live.screen import ScreenView, lines
 from raft_dissect.live.screen.timeline import timeline
 from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
+from raft_dissect.values import Member, MemberList
 from tests.support.drive.command import run
 from tests.support.drive.scrapes import ANYWHERE, Scrape, Scraper
 from tests.support.paths import SITUATIONS
@@ -82,6 +83,17 @@ def test_screen_does_not_blame_the_leader_when_the_watched_follower_exits() -> N
     assert follower.startswith("10.66.0.13 id ? down")
     assert "10.66.0.11" not in " ".join(notices)
     assert timeline(picture.clusters[0], picture.now_ns, 30, 80).plain.endswith("?" * 30)
+
+
+def test_the_screen_and_the_metrics_take_names_ids_and_roles_from_the_member_list() -> None:
+    """The capture began after the handshakes, and has no traffic of the second member."""
+    members = MemberList(tuple(Member(f"10.66.0.1{n}:8443", "voter", n, f"node{n}") for n in (1, 2, 3)))
+    names, screen = {f"10.66.0.1{n}": f"node{n}" for n in (1, 2, 3)}, ScreenView(Clock())
+    with MetricsView(ANYWHERE, names=names) as metrics:
+        Loop(Dissection(SITUATIONS / EXITED, members=members), [metrics, screen]).run()
+        rows = Scrape(metrics).get("raft_dissect_member_info", cluster="1", role="voter")
+    assert {row[:3] for row in rows} == {(f"10.66.0.1{n}:8443", str(n), f"node{n}") for n in (1, 2, 3)}
+    assert not [line for line in screen_text(screen.picture) if "id ?" in line or "no handshake" in line]
 
 
 def test_metrics_of_an_encrypted_cluster_have_its_leader_and_what_is_wrong() -> None:

@@ -61,10 +61,12 @@ class TickState(NamedTuple):
 class ScrapeState:
     """The state for one scrape: a `TickState`, limited to the clusters and servers for which series are exported."""
 
-    def __init__(self, tick: TickState, now_ns: int | None, rules_off: Collection[str]) -> None:
+    def __init__(
+        self, tick: TickState, now_ns: int | None, rules_off: Collection[str], names: Mapping[str, str]
+    ) -> None:
         """`now_ns` is the current time in nanoseconds since the epoch; None uses the capture time."""
         self.snapshot, self.counts, self.acknowledged, self.committed, self.is_over, self.clients, self.recorder = tick
-        self.rules_off = rules_off
+        self.rules_off, self.names = rules_off, names
         clusters = () if tick.snapshot is None else tick.snapshot.clusters[:MAX_CLUSTERS]
         tick_ns, begun_ns = (0, 0) if tick.snapshot is None else (tick.snapshot.now_ns, tick.snapshot.begun_ns)
         self.now_ns = tick_ns if now_ns is None else now_ns

@@ -13,6 +13,8 @@ from raft_dissect.diagnosis.kinds import KINDS as FINDING_KINDS
 from raft_dissect.events import KINDS
 from raft_dissect.live.availability import Availability
 from raft_dissect.live.metrics.clients import OUTCOMES
+from raft_dissect.live.metrics.known import MAX_SERVERS
+from raft_dissect.report.names import ServerNames
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -169,6 +171,14 @@ def server_infos(known: ScrapeState) -> Iterator[Sample]:
         for server in cluster.servers:
             role = "unknown" if server.role is None else str(server.role)
             yield (label_of(cluster), str(server.name), server.address, role), 1
+
+
+def member_infos(known: ScrapeState) -> Iterator[Sample]:
+    for cluster, condition in _conditions(known):
+        names = ServerNames(known.names).learn((server.name, [server.address]) for server in cluster.servers)
+        for row in condition.table[:MAX_SERVERS]:
+            cells = (row.server, names.short(row.server), row.address, row.id, row.role)
+            yield (label_of(cluster), *("" if cell is None else str(cell) for cell in cells)), 1
 
 
 def server_states(known: ScrapeState) -> Iterator[Sample]:

@@ -58,6 +58,13 @@ METRICS: tuple[Metric | HistogramMetric, ...] = (
         readers.server_infos,
     ),
     Metric(
+        "raft_dissect_member_info",
+        "gauge",
+        "Always 1. A row of `health`'s member table; unknown values are empty.",
+        (*_SERVER, "name", "address", "id", "role"),
+        readers.member_infos,
+    ),
+    Metric(
         "raft_dissect_server_state",
         "gauge",
         "1 for the current state: leader, follower, candidate or unknown.",

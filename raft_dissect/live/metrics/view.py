@@ -12,7 +12,7 @@ from raft_dissect.live.view import View
 from raft_dissect.util.installation import install_command
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Sequence
+    from collections.abc import Callable, Collection, Mapping, Sequence
 
     from raft_dissect.clients import Statement
     from raft_dissect.events import ClusterEvent
@@ -40,11 +40,13 @@ class MetricsView(View):
         clock: Callable[[], int] | None = None,
         rules_off: Collection[str] = (),
         start: bool = True,
+        names: Mapping[str, str] | None = None,
     ) -> None:
         """`clock` returns the current time in nanoseconds since the epoch; by default the capture time is used.
 
         `rules_off` are the disabled audit rules. If `start` is false, the address is bound but serving begins only with
-        `start()`. Raises MetricsError if the address cannot be bound, or prometheus-client is not installed.
+        `start()`. `names` are as for `ServerNames`. Raises MetricsError if the address cannot be bound, or
+        prometheus-client is not installed.
         """
         try:
             from raft_dissect.live.metrics.endpoint import MetricsEndpoint  # requires an optional package
@@ -57,6 +59,7 @@ class MetricsView(View):
         """The `record` command replaces this attribute to add its own metrics."""
         self._clock = clock
         self._rules_off = frozenset(rules_off)
+        self._given_names = names or {}
         self._counts = EventCounts()
         self._acknowledged, self._committed = Waits(BUCKETS), Waits(BUCKETS)
         self._clients = ClientCounts(BUCKETS)
@@ -118,7 +121,9 @@ class MetricsView(View):
 
     def _known(self) -> ScrapeState:
         """Return the state for a scrape. This runs in the server's threads."""
-        return ScrapeState(self._tick, None if self._clock is None else self._clock(), self._rules_off)
+        return ScrapeState(
+            self._tick, None if self._clock is None else self._clock(), self._rules_off, self._given_names
+        )
 
     # Released name.
     beat = tick

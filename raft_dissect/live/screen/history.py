@@ -81,6 +81,7 @@ class History:
         if self._messages.is_due(now_ns):
             self._sample(state, now_ns)
         absences = {} if condition is None else {absence.server: absence.kind for absence in condition.absences}
+        ids = {} if condition is None else {row.server: row.id for row in condition.table}
         findings = () if condition is None else condition.findings
         return ClusterPicture(
             self.key,
@@ -88,7 +89,7 @@ class History:
             state.number,
             state.leader,
             state.term,
-            tuple(self._row(server, absences.get(server.name)) for server in state.servers),
+            tuple(self._row(server, absences.get(server.name), ids.get(server.name)) for server in state.servers),
             tuple(self._leader_spans),
             Rates(
                 self._messages.per_second(),
@@ -139,7 +140,7 @@ class History:
         times = [times for leader, times in state.commits if leader == state.leader]
         self._commits = _quantiles(times[0]) if times else None
 
-    def _row(self, server: ServerState, absence: AbsenceKind | None) -> ServerRow:
+    def _row(self, server: ServerState, absence: AbsenceKind | None, listed_id: int | None) -> ServerRow:
         return ServerRow(
             server.name,
             self._names.short(server.name),
@@ -153,6 +154,7 @@ class History:
             server.seen_ns,
             self._acks.get(server.name),
             absence,
+            listed_id,
         )
 
 

@@ -39,10 +39,12 @@ class ServerRow(NamedTuple):
     """The p50 and p99 of its response time to the current leader."""
     absence: AbsenceKind | None = None
     """The kind of outage, such as down or hung; None if there is no evidence of an outage."""
+    listed_id: int | None = None
+    """The id according to the member list."""
 
     @property
     def id_known(self) -> bool:
-        return isinstance(self.id, int)
+        return isinstance(self.id, int) or self.listed_id is not None
 
 
 class LeaderSpan(NamedTuple):

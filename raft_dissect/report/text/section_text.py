@@ -139,10 +139,11 @@ def _over_time(lags: Sequence[Lag], begin: int, end: int, count: int) -> list[fl
 
 
 def _about_servers(lines: list[str], facts: ClusterFacts, page: Page) -> list[str]:
+    listed_ids = {name: member.id for name, member in facts.listed}
     for server in facts.servers:
-        short = page.server(server.name)
-        if isinstance(server.name, int) and short != str(server.name):
-            lines.append(f"  server {short} has id {server.name}")
+        short, id_ = page.server(server.name), server.id or listed_ids.get(server.name)
+        if id_ is not None and short != str(id_):
+            lines.append(f"  server {short} has id {id_}")
         if server.restarts:
             when = ", ".join(f"{page.time(place)} (frame {page.frame(place)})" for place in server.restarts)
             lines += page.note(f"server {short} restarted at {when}", "  ")
