@@ -213,7 +213,11 @@ class LxdCluster:
 
     def term(self, host: int) -> int:
         """The term that a daemon has written to its disk."""
-        return stored_term(self._folder / str(host) / "database" / "global")
+        return stored_term(self.data(host))
+
+    def data(self, host: int) -> Path:
+        """A daemon's Raft directory."""
+        return self._folder / str(host) / "database" / "global"
 
     def _answers(self, host: int) -> bool:
         with suppress(OSError):

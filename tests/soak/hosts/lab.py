@@ -1,0 +1,170 @@
+"""A running cluster of the drills, the commands at its members, and the judgement of their answers."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, NamedTuple
+
+from tests.drills import clock
+from tests.drills.faults import Saboteur
+from tests.drills.go_cluster import go_cluster
+from tests.drills.lxd_cluster import lxd_cluster
+from tests.drills.plan import Plan, Step
+from tests.drills.situation import Situation
+from tests.drills.truth import Surroundings
+from tests.support.rig.private_proc import seeing_only
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterator, Sequence
+    from pathlib import Path
+
+    from tests.drills.cluster import Answer
+
+PRODUCTS = ("lxd", "go-tls")
+HEALTHY, DEGRADED, NO_LEADER, UNKNOWN = 0, 10, 11, 12
+_LIMIT_SECONDS = 15
+_NO_BLAME = "is (probably )?leader|follows|is a running spare|gets no response"
+
+
+class Scenario(NamedTuple):
+    play: Callable[[Lab], None]
+    members: int = 3
+    products: tuple[str, ...] = PRODUCTS
+    surroundings: Surroundings = Surroundings()
+    situation: type[Situation] = Situation
+    loaded: bool = False
+
+
+class Result(NamedTuple):
+    what: str
+    verdict: str
+    """`ok`, `FALSE`, `MISSED`, `LATE` or `ERROR`."""
+    output: str
+    seconds: float = 0.0
+
+    def __str__(self) -> str:
+        return f"{self.verdict:6} {self.seconds:4.1f} s  {self.what}: {self.output}"
+
+
+class Truth(NamedTuple):
+    """What was done to a cluster, and so what an answer may and must say."""
+
+    codes: Collection[int]
+    """The exit codes that are true of the cluster. `unknown` is never false."""
+    faulty: Collection[int] = ()
+    """The members that may be blamed."""
+    cause: str = ""
+    """A pattern that the answer at each faulty member must match."""
+    elsewhere: str | None = None
+    """The same for the other members. By default they must name a faulty member."""
+
+
+class Lab:
+    """The first of `members` leads, and the next two vote."""
+
+    def __init__(self, situation: Situation, program: Sequence[str], folder: Path, results: list[Result]) -> None:
+        self.situation, self.cluster, self.network = situation, situation.cluster, situation.cluster.network
+        self.program, self.folder, self.results = program, folder, results
+        self.members = situation.plan.join_order
+        self.is_lxd = situation.plan.product == "lxd"
+        self.finished = threading.Event()
+        situation.cleanup.callback(self.finished.set)
+
+    def data(self, host: int) -> Path:
+        return self.cluster.daemons.data(host) if self.is_lxd else self.cluster.folder / str(host) / "data"
+
+    def roles(self, host: int | None = None) -> Answer | None:
+        """The latest answer of a member, by default the first, to a poll."""
+        return next(reversed(self.cluster.answers(host or self.members[0])), None)
+
+    def inflict(self, kind: str, *hosts: int) -> None:
+        """Begin a fault of the drills, such as `kill` or `unplug`."""
+        Saboteur(self.cluster, self.situation, self.finished).run(Step(kind, ""), hosts)
+
+    def inflict_situation(self, *victims: int) -> None:
+        self.situation.victims, self.situation.leader = list(victims), self.members[0]
+        self.situation.prepare()
+        self.situation.inflict()
+
+    def at(self, host: int) -> list[str]:
+        """The prefix of a command that runs on a member's host."""
+        return [*self.network.command(host), *seeing_only(*filter(None, [self.cluster.process(host)]))]
+
+    def health(self, host: int, *options: str) -> tuple[int, str, float]:
+        """Return the exit code, the output and the seconds of one run."""
+        options = (*options, "--write", str(self.folder / f"{len(self.results)}-at{host}.pcapng"))
+        if self.cluster.process(host) is None:  # the directory is not in a product's usual place
+            options = (*options, "--data-dir", str(self.data(host)))
+        command, begun = [*self.at(host), *self.program, "health", "--quiet", *options], time.monotonic()
+        done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+        return done.returncode, f"{done.stdout}{done.stderr}".strip(), time.monotonic() - begun
+
+    def expect_local_health(self, hosts: Sequence[int] = ()) -> None:
+        for host, code, output, seconds in self._everywhere("--local", hosts):
+            self.results.append(Result(f"at {host} --local", "ok" if code == HEALTHY else "MISSED", output, seconds))
+
+    def expect(self, truth: Truth, hosts: Sequence[int] = ()) -> None:
+        begun = time.time()
+        for host, code, output, seconds in self._everywhere("--probe", hosts):
+            verdict = self._verdict(truth, host, code, output, begun) or ("LATE" if seconds > _LIMIT_SECONDS else "ok")
+            self.results.append(Result(f"at {host}{'*' * (host in truth.faulty)} --probe", verdict, output, seconds))
+
+    def _everywhere(self, option: str, hosts: Sequence[int]) -> list[tuple[int, int, str, float]]:
+        with ThreadPoolExecutor(3) as pool:
+            return [*pool.map(lambda host: (host, *self.health(host, option)), hosts or self.members)]
+
+    def _verdict(self, truth: Truth, host: int, code: int, output: str, begun: float) -> str | None:
+        if code not in (HEALTHY, DEGRADED, NO_LEADER, UNKNOWN):
+            return "ERROR"
+        healthy = _any_of([member for member in self.members if member not in truth.faulty])
+        blame = rf"[:;] server {healthy} (?!{_NO_BLAME})|(start|bring back) servers? {healthy}"
+        if code not in (*truth.codes, UNKNOWN) or re.search(blame, output) or output.startswith("cluster 1"):
+            return "FALSE"
+        leader = re.search(r"(?:the leader, )server (\S+);|server (\S+) is (?:probably )?leader", output)
+        roles = self.roles(host)
+        is_polled = roles is not None and roles.leader is not None and roles.time > begun
+        if leader and is_polled and not re.match(_any_of([roles.leader]), leader[1] or leader[2]):
+            return "FALSE"
+        elsewhere = _any_of(truth.faulty) if truth.elsewhere is None else truth.elsewhere
+        return None if re.search(truth.cause if host in truth.faulty else elsewhere, output) else "MISSED"
+
+
+def _any_of(hosts: Collection[int]) -> str:
+    """A pattern for the names of members; it matches nothing without a member."""
+    return rf"(?:node|10\.77\.0\.|fd77::)[{''.join(map(str, hosts)) or '!'}](?:\.lab\.test)?(?![\w.])"
+
+
+@contextmanager
+def formed(
+    scenario: Scenario, product: str, program: Sequence[str], folder: Path, results: list[Result]
+) -> Iterator[Lab]:
+    """Start a cluster, and yield it as soon as its members have their roles."""
+    plan = Plan(
+        seed=1,
+        product=product,
+        members=scenario.members,
+        loaded=scenario.loaded,
+        scenario="none",
+        steps=(),
+        watched="any",
+        settle_seconds=0,
+        lead_seconds=0,
+        surroundings=scenario.surroundings,
+    )
+    folder.mkdir()
+    folder.chmod(0o777)  # the commands write their captures as `nobody`
+    situation = scenario.situation(plan)
+    with (lxd_cluster if product == "lxd" else go_cluster)(plan, situation):
+        lab = Lab(situation, program, folder, results)
+
+        def has_roles() -> bool:
+            roles = lab.roles()
+            return roles is not None and (len(roles.voters), len(roles.standbys)) == plan.roles
+
+        clock.require("all members have their roles", has_roles, 120)
+        yield lab

@@ -1,0 +1,255 @@
+"""The scenarios: healthy clusters, and incidents from public reports. The third member is the usual victim."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import re
+import shutil
+import socket
+import subprocess
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from raft_dissect.disk.sources import stored_configuration
+from tests.drills import clock
+from tests.drills.situation import Situation
+from tests.drills.situations import SITUATIONS, field_faults
+from tests.drills.truth import Surroundings
+from tests.soak.hosts.lab import DEGRADED, HEALTHY, NO_LEADER, Scenario, Truth
+from tests.soak.hosts.procedures import ssh_recipe, thousand_probes
+
+if TYPE_CHECKING:
+    from tests.soak.hosts.lab import Lab
+
+_SETTLE_SECONDS = 12
+_NO_FAULT = Truth([HEALTHY], elsewhere="^healthy|no fault found|running spare")
+_GO, _LXD = ("go-tls",), ("lxd",)
+_STANDBY = 1
+_PIDFD_GETFD = 438
+
+
+def _expect_later(lab: Lab, truth: Truth, hosts: list[int] | None = None) -> None:
+    clock.sleep(_SETTLE_SECONDS)
+    lab.expect(truth, hosts or ())
+
+
+def _edit_hosts_file(lab: Lab, host: int, old: str, new: str) -> None:
+    path = Path("/etc/netns", lab.network.namespace(host), "hosts")
+    path.write_text(path.read_text().replace(old, new))
+
+
+def healthy(lab: Lab) -> None:
+    """It begins within seconds of the last promotion, while go-dqlite's member lists still have the old roles."""
+    lab.expect_local_health()
+
+
+def no_fault(lab: Lab) -> None:
+    lab.expect(_NO_FAULT)
+
+
+def promotion(lab: Lab) -> None:
+    """A voter hands its role over to the stand-by."""
+    first, second, third, standby = lab.members
+    lab.inflict("stop", third)
+    clock.require("the promotion", lambda: standby in lab.roles().voters, 60)
+    lab.expect_local_health([standby, first, second])
+
+
+def name_gone(lab: Lab) -> None:
+    victim = lab.members[2]
+    lab.inflict("kill", victim)
+    for host in lab.members:
+        _edit_hosts_file(lab, host, f"node{victim}.lab", "gone.lab")
+    lab.cluster.launch(victim)
+    _expect_later(lab, Truth([DEGRADED], [victim], "name that does not resolve"))
+
+
+def listener_gone(lab: Lab) -> None:
+    """Shut down a copy of the listening socket. After some time a stand-by takes over the vote."""
+    victim = lab.members[2]
+    listed = lab.situation.run(victim, "ss", "-Htlnp", f"sport = :{lab.cluster.port}")
+    process = os.pidfd_open(lab.cluster.process(victim))
+    copy = ctypes.CDLL(None).syscall(_PIDFD_GETFD, process, int(re.search(r"fd=(\d+)", listed)[1]), 0)
+    os.close(process)
+    with socket.socket(fileno=copy) as listener:
+        listener.shutdown(socket.SHUT_RDWR)
+    _expect_later(lab, Truth([HEALTHY, DEGRADED], [victim], "does not listen"))
+
+
+def no_voters(lab: Lab) -> None:
+    """Force a configuration of stand-bys on each member, with dqlite's own recovery function."""
+    members = stored_configuration(lab.data(lab.members[0])).members
+    lab.inflict("kill", *lab.members)
+    dqlite, node = ctypes.CDLL("libdqlite.so.0"), ctypes.c_void_p()
+    addresses = [ctypes.create_string_buffer(member.address.encode()) for member in members]
+    rows = [(32, each.id, ctypes.addressof(text), _STANDBY) for each, text in zip(members, addresses, strict=True)]
+    for host in lab.members:
+        assert not dqlite.dqlite_node_create(ctypes.c_uint64(1), b"1", bytes(lab.data(host)), ctypes.byref(node))
+        assert not dqlite.dqlite_node_recover_ext(node, (ctypes.c_uint64 * 4 * len(rows))(*rows), len(rows))
+        lab.cluster.launch(host)
+    _expect_later(lab, Truth([NO_LEADER], lab.members, "without voters"))
+
+
+def new_address(lab: Lab) -> None:
+    """Only the member itself resolves its name to its new address."""
+    victim = lab.members[2]
+    old, new = lab.network.ip(victim), field_faults.second_address(victim, 6)
+    lab.inflict("kill", victim)
+    lab.situation.run(victim, "sh", "-ec", f"ip address del {old}/64 dev eth0; ip address add {new}/64 dev eth0 nodad")
+    _edit_hosts_file(lab, victim, f"{old} ", f"{new} ")
+    lab.cluster.launch(victim)
+    _expect_later(lab, Truth([DEGRADED], [victim], f"has the address {new}, but its peers try {old}"))
+
+
+def slow_disks(lab: Lab) -> None:
+    calls = "io_submit,fsync,fdatasync"
+    for host in lab.members:
+        options = ["-e", f"trace={calls}", "-e", f"inject={calls}:delay_enter=900ms", "-o", os.devnull]
+        tracer = subprocess.Popen(["strace", "-f", "-qq", *options, "-p", str(lab.cluster.process(host))])
+        lab.situation.cleanup.callback(tracer.wait)
+        lab.situation.cleanup.callback(tracer.terminate)
+    _expect_later(lab, Truth([DEGRADED], lab.members, "disk"))
+
+
+def partial_restart(lab: Lab) -> None:
+    lab.inflict("kill", *lab.members)
+    for host in lab.members[2:]:
+        lab.cluster.launch(host)
+    _expect_later(lab, Truth([NO_LEADER], lab.members[:2], "is not running"))
+
+
+def quorum_lost_and_restored(lab: Lab) -> None:
+    first, second, third = lab.members
+    lab.inflict("kill", first)
+    clock.sleep(8)
+    lab.inflict("kill", third)
+    _expect_later(lab, Truth([NO_LEADER], [first, third], "is not running"))
+    for host in (first, third):
+        lab.cluster.launch(host)
+    returned = [len(lab.cluster.answers(host)) for host in lab.members]
+    for host, polls in zip(lab.members, returned, strict=True):
+        clock.require("a leader", lambda: len(lab.cluster.answers(host)) > polls and lab.roles(host).leader, 60)  # noqa: B023
+    _expect_later(lab, _NO_FAULT, [first, second, third])
+
+
+class _FrequentSnapshots(Situation):
+    def node_options(self, _: int) -> list[str]:
+        return ["-snapshots=16"]
+
+
+def damaged_snapshot(lab: Lab) -> None:
+    victim = lab.members[2]
+    while not [*lab.data(victim).glob("snapshot-*.meta")]:
+        if lab.is_lxd:  # it takes a snapshot after 1,024 entries
+            lab.cluster.write(lab.members[0])
+        else:
+            clock.sleep(1)
+    clock.sleep(2)
+    lab.inflict("kill", victim)
+    for meta in lab.data(victim).glob("snapshot-*.meta"):
+        os.truncate(meta.with_suffix(""), meta.with_suffix("").stat().st_size // 2)
+    lab.cluster.launch(victim)
+    clock.sleep(3)  # libraft 0.15 loops on it at full speed
+    lab.expect(Truth([DEGRADED], [victim], "cannot start because of the file snapshot-"))
+
+
+def changed_address(lab: Lab) -> None:
+    field_faults.change_address(lab.network, lab.members[2])
+    _expect_later(lab, Truth([DEGRADED], [lab.members[2]], "does not have its address"))
+
+
+def removed(lab: Lab) -> None:
+    """The member is removed while it is down, and starts again with its old data. The others see no fault."""
+    first, _, victim, standby = lab.members
+    if lab.is_lxd:
+        lab.inflict("kill", victim)
+        lab.cluster.daemons.request(first, "DELETE", f"/1.0/cluster/members/node{victim}?force=1")
+        clock.sleep(5)
+        lab.cluster.launch(victim)
+    else:
+        field_faults.remove_while_down(lab.cluster, victim, first)
+    clock.require("the promotion", lambda: standby in lab.roles().voters, 60)
+    _expect_later(lab, _NO_FAULT._replace(faulty=[victim], cause="is not a member|removed from the cluster"))
+
+
+def hosts_off(lab: Lab) -> None:
+    *victims, survivor = lab.members
+    lab.inflict("unplug", *victims)
+    lab.inflict("kill", *victims)
+    _expect_later(lab, Truth([NO_LEADER], victims, elsewhere="quorum is lost|^no leader"), [survivor])
+
+
+def firewall(lab: Lab) -> None:
+    lab.inflict("drop", lab.members[2])
+    _expect_later(lab, Truth([DEGRADED], [lab.members[2]], "check the firewall of its host"))
+
+
+def empty_member_list(lab: Lab) -> None:
+    """Raft is sound, so only the member itself can show the fault."""
+    victim = lab.members[2]
+    lab.inflict("kill", victim)
+    (lab.data(victim) / "cluster.yaml").write_text("")
+    lab.cluster.launch(victim)
+    _expect_later(lab, Truth([DEGRADED], [victim], "empty or damaged cluster.yaml"), [victim])
+
+
+def reinstalled(lab: Lab) -> None:
+    """A server that is not clustered now runs at the member's address, with a certificate of its own."""
+    *others, victim = lab.members
+    lab.inflict("kill", victim)
+    shutil.rmtree(lab.data(victim).parents[1])
+    lab.cluster.daemons.start(victim)
+    lab.cluster.daemons.client(victim, "config", "set", "core.https_address", lab.cluster.daemons.address(victim))
+    _expect_later(lab, Truth([DEGRADED], [victim], elsewhere="foreign to the cluster"), others)
+
+
+def incomplete_upgrade(lab: Lab) -> None:
+    """The others wait for a member that is switched off, and whose version looks older."""
+    *others, victim = lab.members
+    lab.inflict("unplug", victim)
+    lab.inflict("kill", victim)
+    query = f"UPDATE nodes SET api_extensions = api_extensions - 3 WHERE name = 'node{victim}'"
+    lab.cluster.daemons.request(others[0], "POST", "/internal/sql", {"database": "global", "query": query})
+    lab.inflict("kill", *others)
+    for host in others:
+        lab.cluster.launch(host)
+    clock.require("the wait", lambda: all("Wait for other cluster" in lab.cluster.output(host) for host in others), 90)
+    lab.expect(Truth([DEGRADED], [victim], elsewhere="incomplete upgrade|upgrade is incomplete"), others)
+
+
+def _of_drills(name: str, cause: str, elsewhere: str | None = None) -> Scenario:
+    def play(lab: Lab) -> None:
+        lab.inflict_situation(lab.members[2])
+        _expect_later(lab, Truth([DEGRADED], [lab.members[2]], cause, elsewhere))
+
+    return Scenario(play, products=_GO, situation=SITUATIONS[name])
+
+
+SCENARIOS = {
+    # The longest come first.
+    "thousand-probes": Scenario(thousand_probes),
+    "quorum-lost-and-restored": Scenario(quorum_lost_and_restored),
+    "latency-700ms": Scenario(no_fault, products=_GO, surroundings=Surroundings(latency_ms=700)),
+    "partial-restart": Scenario(partial_restart, 6),
+    "listener-gone": Scenario(listener_gone, 5),
+    "removed": Scenario(removed, 4),
+    "no-voters": Scenario(no_voters, 4),
+    "damaged-snapshot": Scenario(damaged_snapshot, situation=_FrequentSnapshots, loaded=True),
+    "name-gone": Scenario(name_gone, surroundings=Surroundings(addressing="names-ipv4")),
+    "new-address": Scenario(new_address, surroundings=Surroundings(addressing="names-ipv6")),
+    "changed-address": Scenario(changed_address),
+    "slow-disks": Scenario(slow_disks, loaded=True),
+    "ssh": Scenario(ssh_recipe, products=_GO),
+    "incomplete-upgrade": Scenario(incomplete_upgrade, 4, _LXD),
+    "reinstalled": Scenario(reinstalled, products=_LXD),
+    "hosts-off": Scenario(hosts_off, products=_GO),
+    "firewall": Scenario(firewall, products=_GO),
+    "empty-member-list": Scenario(empty_member_list, products=_GO),
+    # A follower cannot see that another follower's writes fail.
+    "read-only": _of_drills("disk-read-only", "read-only", "no fault found|degraded"),
+    "foreign-certificate": _of_drills("cert-untrusted", "foreign to the cluster"),
+    "names": Scenario(no_fault, surroundings=Surroundings(addressing="names-ipv4")),
+    "promotion": Scenario(promotion, 4),
+    **{f"healthy-{members}": Scenario(healthy, members) for members in (5, 3, 2, 1)},
+}
