@@ -119,9 +119,21 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         resolved = old.resolved and tuple(map(pseudonym, old.resolved))
         return Member(pseudonym(old.address), old.role, old.id, resolved=resolved)
 
+    def probe(old: Probe) -> Probe:
+        return Probe(
+            address=pseudonym(old.address),
+            outcome=old.outcome,
+            not_before=old.not_before,
+            not_after=old.not_after,
+            issuer=old.issuer,
+            api_status=old.api_status,
+            clock_offset=old.clock_offset,
+        )
+
     process = facts.process and ServerProcess(
         started_ns=facts.process.started_ns,
         is_listening=facts.process.is_listening,
+        other_listeners=tuple(map(pseudonym, facts.process.other_listeners)),
         is_paused=facts.process.is_paused,
         peers=tuple(map(pseudonym, facts.process.peers)),
         is_contacted=facts.process.is_contacted,
@@ -134,6 +146,10 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         configuration_index=facts.configuration_index,
         own=facts.own and member(facts.own),
         process=process,
+        configured_address=facts.configured_address and pseudonym(facts.configured_address),
+        is_joining=facts.is_joining,
+        unusable_file=facts.unusable_file and "(anonymized)",
+        recent_starts=facts.recent_starts,
         term=facts.term,
         has_address=facts.has_address,
         is_bound_to_address=facts.is_bound_to_address,
@@ -141,8 +157,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         is_read_only=facts.is_read_only,
         is_damaged=facts.is_damaged,
         blocking_file=facts.blocking_file and "(anonymized)",
-        probes=facts.probes
-        and tuple(Probe(pseudonym(old.address), old.outcome, old.not_before, old.not_after) for old in facts.probes),
+        probes=facts.probes and tuple(map(probe, facts.probes)),
     )
 
 

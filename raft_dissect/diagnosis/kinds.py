@@ -41,7 +41,9 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 
-Subject = Literal["server", "absence", "link", "catch_up", "latency", "writes", "upgrade", "peers", "certificate"]
+Subject = Literal[
+    "server", "absence", "link", "catch_up", "latency", "writes", "upgrade", "peers", "certificate", "outsider"
+]
 """What a kind of finding is about.
 
 - `server`: its first server. `absence`: its first server, which is missing.
@@ -50,6 +52,7 @@ Subject = Literal["server", "absence", "link", "catch_up", "latency", "writes", 
 - `latency`: a delay of every write. `writes`: writes that fail or do not complete.
 - `upgrade`: the versions of all members. `peers`: several servers that the observer cannot reach.
 - `certificate`: a certificate, which does not explain why a server is missing.
+- `outsider`: a server that may not be a member, so that its fault need not be one of the cluster.
 """
 
 
@@ -129,8 +132,20 @@ KINDS: dict[str, Kind] = {
     "name_unresolved": _direct("a member's DNS name does not resolve", "addresses"),
     "storage_unwritable": _direct("the data directory's file system is full or read-only", "full-disk"),
     "no_voters": _direct("the stored configuration has no voter", "quorum"),
-    "not_a_member": _direct("the local server was removed from the cluster", "membership", effects=_ABSENCE_EFFECTS),
-    "not_contacted": _direct("the peers run, but none connects to the local server", "addresses", "network"),
+    "not_a_member": _direct(
+        "the local server was removed, or has not joined", "membership", effects=_ABSENCE_EFFECTS, subject="outsider"
+    ),
+    "not_contacted": _direct("no peer connects to the local server", "addresses", "membership", subject="outsider"),
+    "inbound_failed": _direct("the peers' connections to the local server fail", "network", "addresses"),
+    "misconfigured": _direct("a member has a wrong address or an unusable member file", "addresses"),
+    "keeps_restarting": _direct("the local server restarts repeatedly", "logs", effects=("restart_loop",)),
+    "not_ready": _direct("the API of LXD or Incus is unavailable", "upgrades", "logs"),
+    "clock_skew": _direct("a probed member's clock is wrong", "clocks"),
+    "certificate_foreign": _direct(
+        "a probed member lacks the cluster's certificate",
+        "certificates",
+        effects=("handshakes_aborted", *_UNREACHABLE_EFFECTS),
+    ),
     "probe_failed": _direct("a member does not respond to `health --probe`", "logs", "network", subject="absence"),
     "certificate_invalid": _direct(
         "a probed member's certificate is expired or not yet valid", "certificates", subject="certificate"

@@ -53,14 +53,14 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
 
 def remarks(health: Health, findings: Sequence[Finding]) -> tuple[str, ...]:
     """Return the faults of stand-bys and spares that a host or a probe shows. They do not degrade the cluster."""
-    return tuple(
-        finding.summary for finding in findings if KINDS[finding.kind].is_direct and _is_remark(finding, health)
-    )
+    direct = (finding for finding in findings if KINDS[finding.kind].is_direct and _is_remark(finding, health))
+    return tuple(Step(finding.summary, finding.action).text for finding in direct)
 
 
 def _direct(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Finding]:
     """Return the findings from hosts, then those from probes, unless the traffic shows more about the probed server."""
-    observed = {absence.server for absence in facts.absences if not absence.ended and absence.evidence != "probe"}
+    explicit = (absence for absence in facts.absences if absence.evidence != "probe" and absence.kind != "unresponsive")
+    observed = {absence.server for absence in explicit if not absence.ended}
     direct = [finding for finding in findings if KINDS[finding.kind].is_direct]
     probed = [finding for finding in direct if finding.kind == "probe_failed"]
     own = [finding for finding in direct if finding not in probed]

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 import re
+import signal
 import time
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -22,12 +23,14 @@ from raft_dissect.disk.startup import likely_library, newest_metadata, start
 from raft_dissect.host.probes import ip_addresses
 from raft_dissect.util.addresses import canonical, is_place, split
 from raft_dissect.util.units import SECOND_NS
-from raft_dissect.values.host import HostFacts, ServerProcess
+from raft_dissect.values import Endpoint
+from raft_dissect.values.host import RECENT_SECONDS, HostFacts, ServerProcess
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.capture.detection.servers import LocalServer
+    from raft_dissect.disk.directory import Directory
     from raft_dissect.values import Member
     from raft_dissect.values.host import Resource
 
@@ -35,6 +38,8 @@ _PRESSURE_FILES: dict[Resource, str] = {"CPU": "cpu.pressure", "memory": "memory
 _STALLED_PERCENT = 50.0
 _USABLE_STATES = ("01", "0A")
 """ESTABLISHED and LISTEN in /proc/net/tcp."""
+_READ_ONLY_OPTIONS = {"ro", "emergency_ro", "shutdown"}
+"""After an error in ext4, recent kernels show one of these mount options instead of setting the read-only flag."""
 _STARTED_FIELD = 19
 """The position of the start time in /proc/PID/stat, after the process name."""
 
@@ -47,6 +52,18 @@ class Target(NamedTuple):
     """The Raft directory of a server that is not running."""
     members: tuple[Member, ...] | None = None
     """The user's member list, which replaces the stored one."""
+    disk_seconds: float = 0
+    """How long to check the directory of a server that is not running; 0 for no limit."""
+
+    @property
+    def has_api(self) -> bool:
+        """Whether the members are LXD or Incus servers."""
+        folder = self.folder or (self.server and _folder(self.server))
+        return os.path.basename(folder or "") == LXD_RAFT_DIRECTORY
+
+
+class _TimeLimitError(Exception):
+    """Not an OSError, which the readers would report as a fault of a file."""
 
 
 def inspections(target: Target) -> Iterator[tuple[HostFacts, LocalServer | None]]:
@@ -56,12 +73,30 @@ def inspections(target: Target) -> Iterator[tuple[HostFacts, LocalServer | None]
     """
     server, facts = target.server, _stored_facts(target)
     identity = server and _identity(server)
-    yield facts, server and _without_broken_connections(server)
-    while target.folder is None:
+    starts: dict[int, int] = {}
+    while True:
+        if server is not None and facts.process is not None:
+            starts[server.pid] = facts.process.started_ns
+        starts = {pid: at_ns for pid, at_ns in starts.items() if time.time_ns() - at_ns <= RECENT_SECONDS * SECOND_NS}
+        yield facts._replace(recent_starts=len(starts)), server and _without_broken_connections(server)
+        if target.folder is not None:
+            return
         if target.server is not None:
-            server = _reinspected(server or target.server, identity)
-            facts = facts._replace(process=None) if server is None else _stored_facts(target._replace(server=server))
-        yield facts, server and _without_broken_connections(server)
+            was_running, server = server is not None, _reinspected(server or target.server, identity)
+            if server is not None:
+                facts = _stored_facts(target._replace(server=server))
+            elif was_running:
+                facts = _after_exit(facts._replace(process=None), target, identity)
+
+
+def _after_exit(facts: HostFacts, target: Target, identity: tuple[int, int] | None) -> HostFacts:
+    """Check the directory of a server that has just exited, unless only its container had that path."""
+    folder = str(target.server and target.server.directory)
+    with suppress(OSError):
+        status = os.stat(folder)
+        if (status.st_dev, status.st_ino) == identity:
+            return _with_damage(facts, folder, target.disk_seconds)
+    return facts
 
 
 def _without_broken_connections(server: LocalServer) -> LocalServer:
@@ -111,7 +146,7 @@ def _stored_facts(target: Target) -> HostFacts:
         with suppress(OSError, ValueError, IndexError):  # it has just exited
             facts = facts._replace(process=_process(server.pid))
     if folder is not None and server is None:
-        facts = _with_damage(facts, folder)
+        facts = _with_damage(facts, folder, target.disk_seconds)
     elif folder is not None and server is not None and not server.sockets:
         facts = facts._replace(blocking_file=_endless_start(folder))
     return facts
@@ -142,8 +177,10 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
     shares_host = any(member != own and {*ip_addresses(member)} & {*hosts} for member in facts.members)
     # An unknown program may be behind a proxy, and a translated address may have another port.
     may_be_translated = bool(ports) and (server.name not in KNOWN or facts.has_address is False)
+    is_covered = any(_served(own, server)) if hosts else split(own.address)[1] in map(str, ports)
     process = facts.process._replace(
-        is_listening=split(own.address)[1] in map(str, ports) or may_be_translated,
+        is_listening=is_covered or may_be_translated,
+        other_listeners=() if is_covered else tuple(str(Endpoint(*listener)) for listener in listeners),
         peers=tuple(member.address for member in facts.members if remote & {*map(canonical, ip_addresses(member))}),
         is_contacted=shares_host
         or any(ends.local[1] in ports and ends.remote[0] != ends.local[0] for ends in connections),
@@ -167,26 +204,37 @@ def _entry(wanted: Member, members: Sequence[Member]) -> Member | None:
 
 
 def _from_directory(folder: str) -> HostFacts:
+    directory = read_small_files(folder)
+    own, term = directory.own, newest_metadata(directory).term
+    files = directory.having(MemberFile)
+    listed = next((file.members for file in files.values() if file.members), ())
+    if JOIN in directory.files:
+        seeds = tuple(member._replace(role=None) for member in listed)
+        return HostFacts(seeds, own=own, is_joining=True, term=term)
+    facts = _with_members(directory, listed)._replace(term=term)
+    if own is not None and facts.own is not None and own.address != facts.own.address and is_place(own.address):
+        facts = facts._replace(configured_address=own.address)
+    return facts._replace(unusable_file=CLUSTER) if CLUSTER in files and not listed else facts
+
+
+def _with_members(directory: Directory, listed: tuple[Member, ...]) -> HostFacts:
     """Read the members, and choose between the Raft log and the product's list (`cluster.yaml` or `local.db`).
 
     The list lags behind the log by up to 30 s. But a spare or a removed member receives no entries, not even the one
     that demoted it, so only its list is kept up to date.
     """
-    directory, configuration = read_small_files(folder), stored_configuration(folder)
-    own, term = directory.own, newest_metadata(directory).term
-    if JOIN in directory.files:  # its list has only the addresses to join
-        return HostFacts(term=term)
-    listed = next((file.members for file in directory.having(MemberFile).values() if file.members), ())
+    folder, own = directory.path, directory.own
+    configuration = stored_configuration(folder)
     in_list = own and _entry(own, listed)
     if configuration is None:
-        return HostFacts(listed, own=in_list, term=term)
+        return HostFacts(listed, own=in_list)
     logged = tuple(_completed(member, listed) for member in configuration.members)
     in_log = own and _entry(own, logged)
     is_idle = own is not None and all(member.id for member in listed) and (in_list is None or in_list.role == "spare")
     has_voters = any(member.role == "voter" for member in logged)
     if listed and is_idle and has_voters and (in_log is None or in_log.role == "spare" or _is_list_newer(folder)):
-        return HostFacts(listed, own=in_list or own, term=term)
-    return HostFacts(logged, configuration.log_index, in_log or own, term=term)
+        return HostFacts(listed, own=in_list or own)
+    return HostFacts(logged, configuration.log_index, in_log or own)
 
 
 def _completed(member: Member, listed: Sequence[Member]) -> Member:
@@ -207,14 +255,44 @@ def _with_file_system(facts: HostFacts, folder: str, server: LocalServer | None)
     owner = os.stat(folder if server is None else f"/proc/{server.pid}").st_uid
     blocks = 0 if status.f_files and not status.f_ffree else status.f_bavail if owner else status.f_bfree
     free_bytes = blocks * status.f_frsize if status.f_blocks else None
-    return facts._replace(free_bytes=free_bytes, is_read_only=bool(status.f_flag & os.ST_RDONLY))
+    options = _file_system_options(folder, "self" if server is None else str(server.pid))
+    is_read_only = bool(status.f_flag & os.ST_RDONLY or options & _READ_ONLY_OPTIONS)
+    return facts._replace(free_bytes=free_bytes, is_read_only=is_read_only)
 
 
-def _with_damage(facts: HostFacts, folder: str) -> HostFacts:
+def _file_system_options(folder: str, pid: str) -> set[str]:
+    """Return the options of the file system itself, rather than those of one mount."""
+    device = os.stat(folder).st_dev
+    mounts = map(str.split, Path(f"/proc/{pid}/mountinfo").read_text(errors="replace").splitlines())
+    number = f"{os.major(device)}:{os.minor(device)}"
+    return next(({*fields[-1].split(",")} for fields in mounts if fields[2] == number), set())
+
+
+@contextmanager
+def _time_limit(seconds: float) -> Iterator[None]:
+    def interrupt(*_: object) -> None:
+        raise _TimeLimitError
+
+    if not seconds:
+        yield
+        return
+    previous = signal.signal(signal.SIGALRM, interrupt)
+    signal.setitimer(signal.ITIMER_REAL, seconds)
     try:
-        report = analyze_directories([folder]).directories[0]
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        signal.signal(signal.SIGALRM, previous)
+
+
+def _with_damage(facts: HostFacts, folder: str, seconds: float) -> HostFacts:
+    try:
+        with _time_limit(seconds):
+            report = analyze_directories([folder]).directories[0]
     except CaptureError:
         return facts
+    except _TimeLimitError:
+        return facts._replace(is_damaged=None)
     prediction = report.libraries.get(report.library)
     is_spare = facts.own is not None and facts.own.role == "spare"  # it needs no log
     is_damaged = report.state == "damaged" and not is_spare
@@ -232,12 +310,28 @@ def _endless_start(folder: str) -> str | None:
     return None
 
 
+def own_age_seconds() -> float:
+    """Return the time since this process was created; 0 without /proc."""
+    try:
+        return _age_ns(_status("self")) / SECOND_NS
+    except OSError:
+        return 0
+
+
+def _status(pid: int | str) -> list[bytes]:
+    return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+
+
+def _age_ns(status: Sequence[bytes]) -> int:
+    started_ns = int(status[_STARTED_FIELD]) * SECOND_NS // os.sysconf("SC_CLK_TCK")
+    return time.clock_gettime_ns(time.CLOCK_BOOTTIME) - started_ns
+
+
 def _process(pid: int) -> ServerProcess:
-    fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
-    boot_ns = time.time_ns() - time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+    fields = _status(pid)
     limit = re.search(r"^Max open files +(\d+)", Path(f"/proc/{pid}/limits").read_text(), re.MULTILINE)
     return ServerProcess(
-        started_ns=boot_ns + int(fields[_STARTED_FIELD]) * SECOND_NS // os.sysconf("SC_CLK_TCK"),
+        started_ns=time.time_ns() - _age_ns(fields),
         is_paused=fields[0] == b"T" or _is_frozen(pid),
         open_files=len(os.listdir(f"/proc/{pid}/fd")),
         max_open_files=int(limit[1]) if limit else None,

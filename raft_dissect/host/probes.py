@@ -1,19 +1,24 @@
-"""Resolves the members' names, and probes each member with a TLS handshake that presents no client certificate."""
+"""Resolves the members' names, and probes each member with a TLS handshake that presents no client certificate.
+
+LXD and Incus also get two anonymous HTTP requests, which show their clock and whether they serve their API.
+"""
 
 from __future__ import annotations
 
 import errno
+import re
 import socket
 import ssl
 import sys
 import time
 from contextlib import suppress
+from email.utils import parsedate_to_datetime
 from threading import Thread
 from typing import TYPE_CHECKING, TypeVar
 
 from raft_dissect.util.addresses import canonical, is_literal, is_place, split
 from raft_dissect.values.host import PROBE_MSS, Probe
-from raft_dissect.wire.tls_handshake import certificate_validity
+from raft_dissect.wire.tls_handshake import certificate_issuer, certificate_validity
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -26,6 +31,8 @@ _Result = TypeVar("_Result")
 STEP_SECONDS = 4.0
 """The timeout of the connection, and of the handshake. Linux repeats a SYN after 1 and 3 s, and gives up ARP at 3 s."""
 _LOOKUP_SECONDS = 2.0
+_API_SECONDS = 3.0
+_MAX_HEADER_BYTES = 4096
 _MAX_ADDRESSES = 4
 """The number of addresses of one name that are used."""
 _MAX_THREADS = 256
@@ -61,13 +68,17 @@ def ip_addresses(member: Member) -> tuple[str, ...]:
     return (host,) if is_literal(host) else member.resolved or ()
 
 
-def probe(members: Sequence[Member], seconds: float = STEP_SECONDS) -> tuple[Probe, ...]:
-    """Probe all members at once, within twice `seconds`. Members without an IP address are left out."""
+def probe(members: Sequence[Member], seconds: float = STEP_SECONDS, *, has_api: bool = False) -> tuple[Probe, ...]:
+    """Probe all members at once, within about twice `seconds`. Members without an IP address are left out.
+
+    `has_api` means that the members are LXD or Incus servers.
+    """
     targets = {
         member.address: [f"[{host}]:{split(member.address)[1]}" for host in ip_addresses(member)] for member in members
     }
     endpoints = [endpoint for each in targets.values() for endpoint in each]
-    found = _in_parallel(lambda endpoint: _probe(endpoint, seconds), endpoints, 2 * seconds + 1)
+    issuers: list[bytes] = []
+    found = _in_parallel(lambda endpoint: _probe(endpoint, seconds, issuers, has_api), endpoints, 2 * seconds + 1)
     results = {address: [*filter(None, map(found.get, each))] for address, each in targets.items()}
     return tuple(
         min(each, key=lambda result: _MOST_ALIVE_FIRST.index(result.outcome))._replace(address=address)
@@ -102,8 +113,11 @@ def _look_up(name: str) -> tuple[str, ...] | None:
     return tuple(dict.fromkeys(canonical(str(address[0])) for *_, address in found))[:_MAX_ADDRESSES]
 
 
-def _probe(endpoint: str, seconds: float) -> Probe | None:
-    """Return None if this host could not make the attempt, which says nothing about the member."""
+def _probe(endpoint: str, seconds: float, issuers: list[bytes], has_api: bool) -> Probe | None:
+    """Return None if this host could not make the attempt, which says nothing about the member.
+
+    The threads of one round append to `issuers`, and number each issuer by its first position.
+    """
     host, port = split(endpoint)
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     with suppress(OSError, ValueError, OverflowError), socket.socket(family) as connection:
@@ -120,7 +134,7 @@ def _probe(endpoint: str, seconds: float) -> Probe | None:
             return outcome and Probe(
                 endpoint, "rejected" if outcome == "refused" and _got_icmp(connection) else outcome
             )
-        return _handshake(connection, endpoint)
+        return _handshake(connection, endpoint, issuers, has_api)
     return None
 
 
@@ -134,7 +148,7 @@ def _got_icmp(connection: socket.socket) -> bool:
     return True
 
 
-def _handshake(connection: socket.socket, endpoint: str) -> Probe:
+def _handshake(connection: socket.socket, endpoint: str, issuers: list[bytes], has_api: bool) -> Probe:
     # The certificate is only read: nothing is sent that would need a trusted peer.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -143,10 +157,42 @@ def _handshake(connection: socket.socket, endpoint: str) -> Probe:
             secured.do_handshake()
         except TimeoutError:  # an overloaded prober can run out of time although the server has responded
             return Probe(endpoint, "responded" if _has_received(secured) else "stalled")
-        except OSError:  # an alert, or a server without TLS that closed the connection
-            return Probe(endpoint, "responded")
-        validity = certificate_validity(secured.getpeercert(binary_form=True) or b"")
-    return Probe(endpoint, "responded", *(validity or ()))
+        except OSError as error:  # an alert, or a server without TLS
+            is_plaintext = isinstance(error, ssl.SSLError) and error.reason == "WRONG_VERSION_NUMBER"
+            return Probe(endpoint, "responded", issuer=0 if is_plaintext else None)
+        certificate = secured.getpeercert(binary_form=True) or b""
+        found = Probe(endpoint, "responded", *(certificate_validity(certificate) or ()))
+        if issuer := certificate_issuer(certificate):
+            issuers.append(issuer)
+            found = found._replace(issuer=issuers.index(issuer) + 1)
+        return _with_api(found, secured) if has_api else found
+
+
+def _with_api(found: Probe, connection: ssl.SSLSocket) -> Probe:
+    """Add the member's clock and the status of its API. Neither request needs trust, and no body is read.
+
+    Go's HTTP server answers `OPTIONS *` itself. A daemon that is starting then leaves the second request unanswered.
+    """
+    connection.settimeout(_API_SECONDS)
+    with suppress(OSError, ValueError, OverflowError):
+        sent = time.time()
+        date = re.search(r"\r\nDate: ([^\r]+ GMT)", _header(connection, "OPTIONS *"))
+        if date is None:
+            return found
+        # The date is rounded down to seconds, and was taken between the request and the response.
+        theirs = parsedate_to_datetime(date[1]).timestamp()
+        found = found._replace(clock_offset=int(max(theirs - time.time(), 0) + min(theirs + 1 - sent, 0)))
+        try:
+            status = re.match(r"HTTP/1\.[01] ([0-9]{3})", _header(connection, "GET /1.0"))
+        except TimeoutError:
+            return found._replace(api_status=0)
+        return found._replace(api_status=int(status[1]) if status else None)
+    return found
+
+
+def _header(connection: ssl.SSLSocket, request: str) -> str:
+    connection.sendall(f"{request} HTTP/1.1\r\nHost: member\r\nUser-Agent: raft-dissect\r\n\r\n".encode())
+    return connection.recv(_MAX_HEADER_BYTES).partition(b"\r\n\r\n")[0].decode("latin-1")
 
 
 def _has_received(connection: socket.socket) -> bool:

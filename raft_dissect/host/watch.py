@@ -106,7 +106,7 @@ def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None,
         if is_first or not probes:
             parent.sendall(encode_facts(facts) + b"\n")
         if probes:
-            parent.sendall(encode_facts(facts._replace(probes=probe(facts.members))) + b"\n")
+            parent.sendall(encode_facts(facts._replace(probes=probe(facts.members, has_api=target.has_api))) + b"\n")
 
     with network_of(namespace):
         for number, (facts, server) in enumerate(inspections(target)):

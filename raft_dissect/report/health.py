@@ -71,8 +71,8 @@ def _line(condition: Condition, clock: Clock) -> str:
         details = joined("; ", (condition.statement, condition.next_step)).template
         return f"{condition.state.replace('_', ' ')}: {details}{estimate}"
     if condition.state == "unknown":
-        remarks = (*catching_up(condition), *condition.remarks)
-        return f"unknown: {joined('; ', (condition.reason, *remarks, condition.next_step)).template}{estimate}"
+        clauses = (*condition.remarks, condition.reason, *catching_up(condition), condition.next_step)
+        return f"unknown: {joined('; ', clauses).template}{estimate}"
     since = "" if condition.since is None else f"since {clock.time(condition.since.time_ns, 0)}"
     members = condition.members
     parts = [members_up(members, leads=condition.leader is not None)] if members and members.voters else []

@@ -50,7 +50,8 @@ def plugin_lines(conditions: Sequence[Condition], lines: Iterable[str]) -> list[
 def _performance_data(condition: Condition) -> Iterator[str]:
     """Yield the known values as `label=value;warning;critical;minimum;maximum`."""
     members = condition.members
-    sees_voters = condition.state != "unknown" and condition.local in (None, condition.leader)
+    is_decided = condition.state == "no_leader" or (condition.state != "unknown" and condition.leader is not None)
+    sees_voters = is_decided and condition.local in (None, condition.leader)
     if members is not None and sees_voters:
         yield f"voters_up={members.up};;;0;{len(members.voters)}"
         if members.may_fail is not None:

@@ -90,11 +90,14 @@ class ReportBuilder:
         estimated = tuple(analysis.facts(end_ns) for analysis in unread)
         observed_by = [analysis.evidence(end_ns) for analysis, _ in read]
         observed_by += [analysis.evidence(end_ns) for analysis in unread]
-        members = dissection.observations.supplied_members
-        if inspections and members is not None:
+        unreached = self._estimated.unreached()
+        if inspections:
             directories = [evidence.directory for evidence in observed_by]
-            completed = with_hosts((*clusters, *estimated), directories, members.members, inspections, end_ns)
-            clusters, estimated = completed[: len(clusters)], completed[len(clusters) :]
+            kept = with_hosts(
+                (*clusters, *estimated), directories, inspections, dissection.observations, unreached, end_ns
+            )
+            observed_by = [evidence for evidence, facts in zip(observed_by, kept, strict=False) if facts]
+            clusters, estimated = tuple(filter(None, kept[: len(read)])), tuple(filter(None, kept[len(read) :]))
         found = diagnose(
             clusters,
             clocks=dissection.capture.clocks if dissection.capture is not None else (),
@@ -104,4 +107,4 @@ class ReportBuilder:
             observed_by=observed_by,
         )
         sealed = () if read else dissection.sealed()
-        return Report(capture, clusters, flattened(found), sealed, self._estimated.unreached(), estimated)
+        return Report(capture, clusters, flattened(found), sealed, unreached, estimated)

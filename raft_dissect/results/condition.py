@@ -6,9 +6,11 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.facts import Leaderless
 from raft_dissect.cluster.state.health import health
+from raft_dissect.cluster.state.hosts import has_responding_quorum, voters_of
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
+from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
 from raft_dissect.diagnosis.next_step import capture_at, next_steps, remarks
 from raft_dissect.diagnosis.words import server, servers
@@ -21,9 +23,10 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknownCause, ServerName
+    from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.cluster.state.quorum import Quorum
-    from raft_dissect.diagnosis.findings import Effect, Finding, Step
+    from raft_dissect.diagnosis.findings import Effect, Finding
     from raft_dissect.results.model import CaptureFacts, Report
     from raft_dissect.values import Place
 
@@ -81,7 +84,7 @@ class Condition(NamedTuple):
     local: ServerName | None = None
     """If the state describes only one member: that member."""
     statement: str = ""
-    """With `local`: what that member does."""
+    """With `local`: what that member does. Otherwise, why no leader is named although the state is `degraded`."""
 
 
 def conditions(report: Report, ports: Collection[int] = (), least: int = USUAL_VOTERS) -> tuple[Condition, ...]:
@@ -186,22 +189,50 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         gap = next((gap for gap in facts.leaderless if gap.ended_by == "capture_end"), None)
         since = facts.leader_unknown[-1].first if gap is None else None if gap.begins else gap.first
         return known._replace(since=since, next_step=step or "wait for the next election")
+    if found.leader is None and any(_is_broken_voter(facts, view, findings) for view in facts.hosts):
+        statement = "a majority of the voters responds, but no leader is visible from this member"
+        return known._replace(state="degraded", statement=statement, next_step=step)
     if found.leader is None:
         reason, advice = _why_no_leader_is_seen(facts, findings, steps)
         steps = tuple(step._replace(fault="") if step.fault == reason else step for step in steps)  # say it once
-        return known._replace(reason=reason, next_step=_joined(steps) or advice)
+        return known._replace(reason=reason, next_step=_joined((*steps, *_stored_quorum(facts))) or advice)
     if found.state == "unknown" and (not steps or found.members.lacking):
         reason = _seen_by_follower(facts, known) or _why_followers_are_unknown(found.leader.leader, found.members)
         return known._replace(reason=reason, next_step=step or capture_at(facts, found))
     if not steps and (doubt := facts.write_doubt) is not None:
         reason = f"{server(found.leader.leader)} is leader, but {_DOUBTS[doubt.kind].format(duration(doubt.seconds))}"
-        return known._replace(state="unknown", reason=reason, next_step="capture for longer", has_doubts=True)
+        step = joined("; ", (_slow_disks(facts), "capture for longer"))
+        return known._replace(state="unknown", reason=reason, next_step=step, has_doubts=True)
     if not steps and facts.hosts and len(found.members.voters) == 1 < len(found.members.others):
         return _without_promotions(known, found.members)
     was_elected = any(election.candidate == leader and election.term == term for election in facts.elections)
     since = found.leader.first if was_elected or found.leader != facts.leaders[0] else None
     faults = tuple(step.fault for step in steps if step.fault)
     return known._replace(state="degraded" if steps else "healthy", since=since, next_step=step, faults=faults)
+
+
+def _is_broken_voter(facts: ClusterFacts, view: HostView, findings: Sequence[Finding]) -> bool:
+    """Whether a host proves a fault of its own voter, while the other voters could have a leader."""
+    kinds = [KINDS[finding.kind] for finding in findings if view.server in finding.servers]
+    is_broken = any(kind.is_direct for kind in kinds) and all(kind.subject != "outsider" for kind in kinds)
+    return is_broken and view.server in voters_of(facts) and has_responding_quorum(facts, view)
+
+
+def _stored_quorum(facts: ClusterFacts) -> list[Step]:
+    """Warn a stopped voter of a lost quorum. That is not certain, because the roles may have changed since."""
+    return [
+        Step("too few of its last known voters respond, so quorum is probably lost", "")
+        for view in facts.hosts[:1]
+        if view.is_stopped and view.probes and not has_responding_quorum(facts, view)
+    ]
+
+
+def _slow_disks(facts: ClusterFacts) -> str:
+    """Return the disks to check while a few slow writes do not prove a fault yet; empty for other doubts."""
+    slow = [server.name for server in facts.servers if slow_store_seconds(facts, server.name) is not None]
+    if slow:
+        return f"check its disk, and that of {servers(slow)}, where entries were slow to persist"
+    return "check its disk and its load" if facts.write_doubt and facts.write_doubt.kind == "slow" else ""
 
 
 def _without_promotions(known: Condition, members: Quorum) -> Condition:

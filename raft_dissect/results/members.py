@@ -86,7 +86,11 @@ def _state(facts: ClusterFacts, found: Health, name: ServerName) -> tuple[State,
     ):
         return "running", raft
     outcomes = {probe.outcome for view in facts.hosts for probed, probe in view.probes if probed == name}
-    return ("unresponsive" if "refused" in outcomes else "unreachable", "probe") if outcomes else ("unknown", None)
+    return (
+        ("unresponsive" if outcomes & {"refused", "responded"} else "unreachable", "probe")
+        if outcomes
+        else ("unknown", None)
+    )
 
 
 def slow_store_seconds(facts: ClusterFacts, name: ServerName) -> float | None:

@@ -16,6 +16,7 @@ PROBE_MSS = 613
 
 It is small, so that a path that loses large packets does not make a peer look hung.
 """
+RECENT_SECONDS = 30
 
 ProbeOutcome = Literal["responded", "refused", "stalled", "rejected", "unreachable", "timeout"]
 """
@@ -35,6 +36,18 @@ class Probe(NamedTuple):
     not_before: int | None = None
     """The start of the certificate's validity in seconds since the epoch; None if no certificate was presented."""
     not_after: int | None = None
+    issuer: int | None = None
+    """The same positive number for all certificates of one round that have the same issuer; 0 if the response was not
+    TLS, and None if it is unknown."""
+    api_status: int | None = None
+    """The HTTP status of the public API of LXD or Incus; 0 if only the HTTP server responded, and None if unknown."""
+    clock_offset: int | None = None
+    """The least number of seconds by which the HTTP server's date was ahead of this host's clock, or behind it."""
+
+    @property
+    def is_api_unavailable(self) -> bool:
+        """Whether the daemon serves no requests. While it starts, it blocks them or responds with status 503."""
+        return self.api_status in (0, 503)
 
 
 class ServerProcess(NamedTuple):
@@ -42,6 +55,8 @@ class ServerProcess(NamedTuple):
 
     started_ns: int
     is_listening: bool = True
+    other_listeners: tuple[str, ...] = ()
+    """Its listening addresses, if none of them covers its member address. A proxy may forward to one of them."""
     is_paused: bool = False
     """Whether a signal, a debugger or the cgroup freezer has stopped it."""
     peers: tuple[str, ...] = ()
@@ -52,6 +67,11 @@ class ServerProcess(NamedTuple):
     max_open_files: int | None = None
     stalled_on: tuple[Resource, ...] = ()
     """The resources for which its whole cgroup waited during most of the last ten seconds."""
+
+    @property
+    def is_out_of_files(self) -> bool:
+        """Whether it cannot accept a connection, which takes a TCP socket and a pair of UNIX sockets."""
+        return self.max_open_files is not None and self.max_open_files - self.open_files < 3
 
 
 class HostFacts(NamedTuple):
@@ -65,6 +85,14 @@ class HostFacts(NamedTuple):
     """The local server. It is one of `members` unless it was removed; None if it is absent or not identified."""
     process: ServerProcess | None = None
     """None if the local server is not running."""
+    configured_address: str | None = None
+    """The address in the server's own settings, if `members` has a different one for its id."""
+    is_joining: bool = False
+    """Whether the server has not joined yet. `members` then has only the addresses that it tries to join."""
+    unusable_file: str | None = None
+    """The member file that keeps the application from finding the leader."""
+    recent_starts: int = 0
+    """The number of the server's processes that were seen, and that started in the last `RECENT_SECONDS`."""
     term: int = 0
     has_address: bool | None = None
     """Whether the address of `own` belongs to this host. Behind NAT, a working server lacks it."""
@@ -73,8 +101,8 @@ class HostFacts(NamedTuple):
     free_bytes: int | None = None
     """The space that the server can use in the file system of its data directory; 0 if no inode is free."""
     is_read_only: bool = False
-    is_damaged: bool = False
-    """Whether the data directory of a server that is not running is damaged."""
+    is_damaged: bool | None = False
+    """Whether the data directory of a server that is not running is damaged; None if the check took too long."""
     blocking_file: str | None = None
     """The file that prevents the start."""
     probes: tuple[Probe, ...] | None = None

@@ -29,6 +29,11 @@ class Member(NamedTuple):
     resolved: tuple[str, ...] | None = None
     """The IP addresses of a DNS name: empty if the name does not resolve, and None if it was not looked up."""
 
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        """The IP addresses that its name has resolved to, or else the host of its address."""
+        return self.resolved or (split(self.address)[0],)
+
 
 class MemberList(NamedTuple):
     """All members of one cluster, from a `Cluster` response of dqlite's client protocol or from the user's file."""

@@ -29,8 +29,8 @@ ALERTS = {
 _CERTIFICATE = 11
 _VERSION_TAG = 0xA0
 _UTC_TIME = 0x17
-_FIELDS_BEFORE_VALIDITY = 3
-"""The serial number, the signature algorithm and the issuer (RFC 5280, section 4.1)."""
+_FIELDS_BEFORE_ISSUER = 2
+"""The serial number and the signature algorithm (RFC 5280, section 4.1)."""
 
 
 class Validity(NamedTuple):
@@ -56,12 +56,30 @@ def certificate_validity(certificate: bytes) -> Validity | None:
         return None
 
 
+def certificate_issuer(certificate: bytes) -> bytes | None:
+    """Return a value that identifies the issuer of a DER-encoded certificate; None if it is unreadable.
+
+    Self-signed certificates often have the same name, so their public key is part of the value.
+    """
+    try:
+        issuer, _, subject, key = _fields(certificate, 4)
+    except (IndexError, ValueError):
+        return None
+    return issuer + key if issuer == subject else issuer
+
+
 def _validity(certificate: bytes) -> Validity:
-    fields = _element(_element(certificate)[0])[0]
-    for _ in range(_FIELDS_BEFORE_VALIDITY + (fields[0] == _VERSION_TAG)):
-        fields = _element(fields)[1]
-    times = _element(fields)[0]
+    _, times = _fields(certificate, 2)
     return Validity(_time(times), _time(_element(times)[1]))
+
+
+def _fields(certificate: bytes, count: int) -> list[bytes]:
+    """Return the contents of the first `count` of these fields: issuer, validity, subject and public key."""
+    rest, fields = _element(_element(certificate)[0])[0], []
+    for _ in range(_FIELDS_BEFORE_ISSUER + (rest[0] == _VERSION_TAG) + count):
+        field, rest = _element(rest)
+        fields.append(field)
+    return fields[-count:]
 
 
 def _element(der: bytes) -> tuple[bytes, bytes]:

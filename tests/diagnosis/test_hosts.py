@@ -9,12 +9,14 @@ from raft_dissect.capture.process_records import decode_record, encode_record
 from raft_dissect.values import Member, Place, ProcessEvent, TimePassed
 from raft_dissect.values.host import HostFacts, Probe, ServerProcess
 from tests.support.build.heartbeats import beat, heartbeats
-from tests.support.build.packets import START
+from tests.support.build.packets import START, Address, Connection
+from tests.support.build.packets import capture as capture_of
 from tests.support.build.scripts import Script, address
 from tests.support.drive.command import run, run_on_terminal
 
 SECOND = 1_000_000_000
 RUNNING = ServerProcess(START - 3600 * SECOND)
+_ELSEWHERE = RUNNING._replace(other_listeners=("127.0.0.1:9001",))
 THREE = ("voter",) * 3
 LEADING, FOLLOWING = beat(Script(), 0, 10_000, 2, 3).packets(), heartbeats(10).packets()
 """The traffic at server 1 and at server 2."""
@@ -111,7 +113,7 @@ def test_a_follower_does_not_count_a_spare_that_refuses_probes_as_responding(cap
 
 def test_a_stopped_spare_is_named_but_leaves_the_cluster_healthy(capture):
     done = run("health", capture(host(1, (*THREE, "spare"), {4: "refused"}), LEADING))
-    assert (done.code, done.out.endswith("; server node4 refuses connections\n")) == (0, True)
+    assert (done.code, "; server node4 refuses connections: run" in done.out) == (0, True)
 
 
 @pytest.mark.parametrize(
@@ -165,6 +167,77 @@ def test_a_host_that_reaches_nobody_blames_no_peer(capture):
     assert [(finding["kind"], finding["servers"]) for finding in report["findings"]] == [("probe_failed", ["10.0.0.3"])]
 
 
+def test_a_member_that_reaches_no_quorum_says_so_and_starts_with_the_missing_hosts(capture):
+    line = run("health", capture(host(3, probes={1: "unreachable", 2: "refused"}))).out
+    assert "no response from servers node1 and node2, so quorum is lost unless only this member is cut off" in line
+    assert "; check the hosts of servers node1 and node2, then" in line
+
+
+@pytest.mark.parametrize(
+    ("facts", "state"),
+    [
+        (host(2, probes={2: "refused"}, process=None), "degraded"),
+        (host(2, probes={}, process=RUNNING._replace(is_listening=False)), "degraded"),
+        (host(2, process=None), "unknown"),  # the others may be down too
+        (host(2, probes={1: "refused", 2: "refused"}, process=None), "unknown"),
+        (host(1, probes={}, own=Member(address(4), "voter", 4)), "unknown"),  # the cluster has removed it
+        (host(4, (*THREE, "spare"), {4: "refused"}, process=None), "unknown"),
+    ],
+)
+def test_a_broken_voter_degrades_a_cluster_whose_other_voters_respond(capture, facts, state):
+    assert health(capture(facts))["state"] == state
+
+
+def test_a_follower_gives_the_action_for_a_stand_by_that_it_cannot_reach(capture):
+    line = run("health", capture(host(2, (*THREE, "standby"), {4: "timeout"}), FOLLOWING)).out
+    assert line.startswith("unknown: server node4 cannot be reached from server node2: check its host")
+
+
+def _probed(at, **fields):
+    """Each field has one value for each member."""
+    probes = (Probe(address(n + 1), "responded", **{k: each[n] for k, each in fields.items()}) for n in range(3))
+    return host(at)._replace(probes=tuple(probes))
+
+
+@pytest.mark.parametrize(
+    ("facts", "packets", "text"),
+    [
+        (_probed(2, issuer=(1, 1, 2)), FOLLOWING, "server node3 presents a certificate that is foreign"),
+        (_probed(3, issuer=(2, 2, 1)), (), "server node3 presents a certificate that is foreign"),
+        (_probed(2, issuer=(1, 1, 0)), FOLLOWING, "another program responds at the address of server node3"),
+        (_probed(2, issuer=(1, 2, 3)), FOLLOWING, "no fault found"),  # each member trusts all three
+        (_probed(1, issuer=(1, 1, 2)), LEADING, "healthy"),
+        (_probed(2, issuer=(0, 0, 0)), FOLLOWING, "no fault found"),
+        (_probed(1, api_status=(0, 503, 200)), LEADING, "the API of servers node1 and node2 is unavailable"),
+        (_probed(1, api_status=(503, 503, 503)), (), "no leader is visible"),
+        (_probed(1, api_status=(503,) * 3, not_after=(1,) * 3), (), "no leader: "),
+        (_probed(1, clock_offset=(0, 60, 61)), LEADING, "the clock of server node1 is 60 s behind that of"),
+        (_probed(1, clock_offset=(0, 3, -3)), LEADING, "healthy"),
+    ],
+)
+def test_what_the_responses_to_probes_show(capture, facts, packets, text):
+    assert text in run("health", capture(facts, packets)).out
+
+
+def _attempts(source, target, seconds=(2, 3, 5, 9)):
+    """The SYNs of a connection attempt that gets no response."""
+    syn = Connection(Address(source, 40000), Address(target, 9001)).syn()
+    return [capture_of([syn])[0]._replace(time_ns=START + second * SECOND) for second in seconds]
+
+
+def test_a_member_whose_firewall_drops_its_peers_names_the_firewall(capture):
+    facts = host(3, ("voter", "spare", "spare"), {}, process=RUNNING._replace(is_contacted=False))
+    line = run("health", capture(facts, _attempts("10.0.0.1", "10.0.0.3"))).out
+    assert "server node3 listens, but the connection attempts of server node1 fail: check the firewall" in line
+    assert "firewall" not in run("health", capture(facts, _attempts("10.0.0.77", "10.0.0.3"))).out
+
+
+def test_a_member_whose_name_has_a_new_address_names_the_old_one(capture):
+    facts = _named(host(3, probes={}, process=RUNNING._replace(is_contacted=False)), ("10.0.0.33",))
+    file = capture(facts._replace(own=facts.members[2]), _attempts("10.0.0.1", "10.0.0.3"))
+    assert "has the address 10.0.0.33, but its peers try 10.0.0.3" in run("health", file).out
+
+
 def _named(facts, resolved):
     third = facts.members[2]._replace(address="db3.invalid:9001", resolved=resolved)
     return facts._replace(members=(*facts.members[:2], third))
@@ -183,6 +256,14 @@ def _certified(**validity):
         (host(2, process=RUNNING._replace(open_files=1024, max_open_files=1024)), FOLLOWING, ["out_of_files"]),
         (host(2, process=RUNNING._replace(open_files=900, max_open_files=1024)), FOLLOWING, []),
         (host(2, has_address=False, is_bound_to_address=True), (), ["address_missing"]),
+        (host(2, probes={2: "refused"}, process=_ELSEWHERE), (), ["no_listener"]),
+        (host(2, probes={}, process=_ELSEWHERE), FOLLOWING, []),  # behind a proxy
+        (host(2, unusable_file="cluster.yaml"), FOLLOWING, ["misconfigured"]),
+        (host(2, configured_address="10.9.9.9:9001", has_address=False), (), ["misconfigured"]),
+        (host(2, members=(*host(2).members[:2], Member("127.0.0.1:9001", "spare", 3))), FOLLOWING, ["misconfigured"]),
+        (host(2, recent_starts=2), (), ["keeps_restarting"]),
+        (host(2, recent_starts=1), FOLLOWING, []),
+        (host(2, members=(Member(address(1), None),), configuration_index=None, is_joining=True), (), ["not_a_member"]),
         (host(2, has_address=False), FOLLOWING, []),  # behind NAT
         (_named(host(2), ()), FOLLOWING, ["name_unresolved"]),
         (_named(host(2), None), FOLLOWING, []),

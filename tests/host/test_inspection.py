@@ -1,6 +1,7 @@
 """Which stored member list an inspection believes. The log is a stand-in; tests/system has the real one."""
 
 import os
+import time
 
 import pytest
 
@@ -37,10 +38,36 @@ VOTING, DEMOTED = members("voter", "voter", "voter"), members("voter", "voter", 
 )
 def test_the_roles_at_member_3(tmp_path, monkeypatch, logged, listed, is_list_newer, believed):
     monkeypatch.setattr(inspection, "stored_configuration", lambda _: logged and Configuration(9, logged))
-    monkeypatch.setattr(inspection, "_with_damage", lambda facts, _: facts)
+    monkeypatch.setattr(inspection, "_with_damage", lambda facts, *_: facts)
     (tmp_path / "info.yaml").write_text(as_yaml(VOTING[2]).replace("\n  ", "\n"))
     (tmp_path / "cluster.yaml").write_text("".join(f"- {as_yaml(member)}" for member in listed))
     (tmp_path / "open-1").touch()
     os.utime(tmp_path / ("open-1" if is_list_newer else "cluster.yaml"), (1, 1))
     ((facts, _),) = inspections(Target(folder=str(tmp_path)))
     assert (facts.members, facts.own.id) == (believed, 3)
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        ({}, {"unusable_file": None, "configured_address": None, "is_joining": False}),
+        ({"cluster.yaml": ""}, {"unusable_file": "cluster.yaml", "members": VOTING}),
+        ({"cluster.yaml": "\0" * 100}, {"unusable_file": "cluster.yaml"}),
+        ({"info.yaml": "Address: 10.9.9.9:9000\nID: 3\n"}, {"configured_address": "10.9.9.9:9000", "own": VOTING[2]}),
+        ({"join": "", "cluster.yaml": "- Address: 10.0.0.1:9000\n"}, {"members": (Member("10.0.0.1:9000", None),)}),
+    ],
+)
+def test_the_member_files_are_compared_with_the_log(tmp_path, monkeypatch, files, expected):
+    monkeypatch.setattr(inspection, "stored_configuration", lambda _: Configuration(9, VOTING))
+    monkeypatch.setattr(inspection, "_with_damage", lambda facts, *_: facts)
+    listed = "".join(f"- {as_yaml(member)}" for member in VOTING)
+    for name, text in ({"info.yaml": "Address: 10.0.0.3:9000\nID: 3\n", "cluster.yaml": listed} | files).items():
+        (tmp_path / name).write_text(text)
+    ((facts, _),) = inspections(Target(folder=str(tmp_path)))
+    assert {name: getattr(facts, name) for name in expected} == expected
+
+
+def test_the_check_of_a_large_directory_ends_at_the_time_limit(tmp_path, monkeypatch):
+    monkeypatch.setattr(inspection, "analyze_directories", lambda _: time.sleep(600))
+    ((facts, _),) = inspections(Target(folder=str(tmp_path), disk_seconds=0.01))
+    assert facts.is_damaged is None

@@ -3,13 +3,15 @@
 import socket
 import ssl
 import threading
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
+from raft_dissect.host import probes
 from raft_dissect.host.probes import probe
 from raft_dissect.values import Member
 from raft_dissect.values.host import PROBE_MSS
+from tests.drills.situations.certificates import self_signed
 from tests.support.paths import CERTIFICATE
 
 PATIENT = 30
@@ -50,6 +52,42 @@ def test_a_tls_server_responds_with_its_certificate_and_gets_no_request(client_c
         (found,) = probe([member(listener)], PATIENT)
     assert (found.outcome, found.not_after) == ("responded", ssl.cert_time_to_seconds("Nov 26 16:22:15 2126 GMT"))
     assert not any(received)
+
+
+def serving_tls(certificate, responses=None):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate)
+
+    def handle(connection):
+        with context.wrap_socket(connection, server_side=True) as secured:
+            while request := secured.recv(1000):
+                secured.sendall(responses[request.partition(b" HTTP/")[0]])
+
+    return serving(handle)
+
+
+def test_probes_tell_a_foreign_certificate_and_another_protocol_from_the_shared_certificate(tmp_path):
+    def greet(connection):
+        connection.recv(1000)
+        connection.sendall(b"SSH-2.0-OpenSSH_9.2\r\n")
+        connection.recv(1000)
+
+    with ExitStack() as stack:
+        servers = [*map(serving_tls, (CERTIFICATE, CERTIFICATE, self_signed(tmp_path / "new", -1, 1))), serving(greet)]
+        found = probe([member(stack.enter_context(server)) for server in servers], PATIENT)
+    first, second, foreign, plaintext = (result.issuer for result in found)
+    assert 0 < first == second != foreign > 0 == plaintext
+
+
+@pytest.mark.parametrize(("offset", "status"), [(0, 200), (3600, 503), (-3600, 200)])
+def test_lxd_shows_its_clock_and_whether_it_serves_its_api(monkeypatch, offset, status):
+    monkeypatch.setattr(probes, "_API_SECONDS", PATIENT)
+    monkeypatch.setattr(probes.time, "time", lambda: 784111777.5 - offset)
+    responses = {b"OPTIONS *": b"HTTP/1.1 200 OK\r\nDate: Sun, 06 Nov 1994 08:49:37 GMT\r\n\r\n"}
+    responses[b"GET /1.0"] = b"HTTP/1.1 %d Status\r\n\r\n" % status
+    with serving_tls(CERTIFICATE, responses) as listener:
+        (found,) = probe([member(listener)], PATIENT, has_api=True)
+    assert (found.api_status, found.clock_offset) == (status, pytest.approx(offset, abs=1))
 
 
 def test_a_server_without_tls_responds_by_closing_and_sees_the_mark_of_a_probe():

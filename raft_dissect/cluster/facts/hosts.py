@@ -1,8 +1,10 @@
 """Facts that come from member lists, from the members' hosts and from probes, tied to the servers of a cluster."""
 
+from collections import Counter
 from typing import NamedTuple
 
 from raft_dissect.cluster.facts.servers import ServerName
+from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Member, Place
 from raft_dissect.values.host import HostFacts, Probe
 
@@ -12,6 +14,17 @@ class ListedServer(NamedTuple):
 
     server: ServerName
     member: Member
+
+
+class Attempts(NamedTuple):
+    """The recent connection attempts between an inspected server and its peers, whatever protocol they carry."""
+
+    failing: tuple[ServerName, ...] = ()
+    """The peers whose attempts to connect to the server's address fail."""
+    other_host: str | None = None
+    """A host that is no member's, and that a peer tries in vain."""
+    is_turned_away: bool = False
+    """Whether the server keeps opening connections to LXD or Incus peers, and none of them lasts."""
 
 
 class HostView(NamedTuple):
@@ -24,6 +37,7 @@ class HostView(NamedTuple):
     """The start of the capture on this host."""
     place: Place
     probes: tuple[tuple[ServerName, Probe], ...]
+    attempts: Attempts = Attempts()
 
     @property
     def is_stopped(self) -> bool:
@@ -36,6 +50,26 @@ class HostView(NamedTuple):
         return self.facts.process is not None and self.facts.process.is_paused
 
     @property
+    def is_listening(self) -> bool:
+        """Whether the local server listens on its address. If it listens elsewhere, a probe rules out a proxy."""
+        process = self.facts.process
+        is_refused = any(name == self.server and probe.outcome == "refused" for name, probe in self.probes)
+        return process is not None and process.is_listening and not (process.other_listeners and is_refused)
+
+    @property
+    def accepts_connections(self) -> bool:
+        """Whether the local server listens, and is not paused."""
+        return self.is_listening and not self.is_paused
+
+    @property
+    def strangers(self) -> tuple[ServerName, ...]:
+        """The members that respond without a certificate from the issuer that most of the others share."""
+        issuers = {name: probe.issuer for name, probe in self.probes if probe.issuer is not None}
+        usual, count = (Counter(issuers.values()).most_common(1) or [(0, 0)])[0]
+        is_shared = usual > 0 and count > max(len(issuers) / 2, 1)
+        return tuple(name for name, issuer in issuers.items() if is_shared and issuer != usual)
+
+    @property
     def is_spare(self) -> bool:
         """Whether the local server is a member that receives no Raft traffic."""
         own = self.facts.own
@@ -43,8 +77,20 @@ class HostView(NamedTuple):
 
     def shows_running(self, name: ServerName) -> bool:
         """Whether a server runs on this host, or has responded to its probe."""
-        is_local = name == self.server and not self.is_stopped
-        return is_local or any(probed == name and probe.outcome == "responded" for probed, probe in self.probes)
+        return not self.is_stopped if name == self.server else self.responds(name)
+
+    def responds(self, name: ServerName) -> bool:
+        """Whether a probe has reached a member of this cluster."""
+        has_responded = any(probed == name and probe.outcome == "responded" for probed, probe in self.probes)
+        return has_responded and name not in self.strangers
+
+    def is_expired(self, probe: Probe) -> bool:
+        """Whether the validity of a probed certificate has ended, by this host's clock."""
+        return probe.not_after is not None and self.place.time_ns // SECOND_NS > probe.not_after
+
+    def is_premature(self, probe: Probe) -> bool:
+        """Whether the validity of a probed certificate has not begun, by this host's clock."""
+        return probe.not_before is not None and self.place.time_ns // SECOND_NS < probe.not_before
 
     def is_connected_to(self, probe: Probe) -> bool:
         """Whether the local server has a connection to a probed member."""

@@ -10,11 +10,11 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import Absence, ClusterFacts, Leaderless, Leadership, LeaderUnknown, Roster, ServerFact
-from raft_dissect.cluster.facts.hosts import HostView, ListedServer
+from raft_dissect.cluster.facts.hosts import Attempts, HostView, ListedServer
 from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.rosters import roster_of
-from raft_dissect.util.addresses import is_literal
+from raft_dissect.util.addresses import canonical, is_literal, split
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Place
@@ -22,8 +22,9 @@ from raft_dissect.values import Place
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
-    from raft_dissect.cluster.facts import AbsenceKind, ServerName
+    from raft_dissect.cluster.facts import AbsenceKind, ServerName, Unreached
     from raft_dissect.cluster.servers.directory import Directory
+    from raft_dissect.observed.observations import Observations
     from raft_dissect.values import Member
     from raft_dissect.values.host import Inspection, ProbeOutcome
 
@@ -32,19 +33,28 @@ CURRENT_NS = 30 * SECOND_NS
 _PROBED: dict[ProbeOutcome, AbsenceKind] = {"refused": "down", "stalled": "hung"}
 """A probe without any answer proves no absence: the path from this host may be the only one that is broken."""
 _FROM_SILENCE: tuple[AbsenceKind, ...] = ("hung", "gone", "cut_off", "unresponsive")
+_ATTEMPTS = ("unanswered", "rejected", "refused", "unresolved")
+_RECENT_NS = 15 * SECOND_NS
+"""An abandoned connection attempt is reported several seconds late."""
+_SHORT_NS = 3 * SECOND_NS
+_TURNED_AWAY = 6
+"""So many short connections are more than API requests explain. A rejected server reconnects about once a second."""
 
 
 def with_hosts(
     clusters: Sequence[ClusterFacts],
     directories: Sequence[Directory],
-    members: Sequence[Member],
     inspections: Collection[Inspection],
+    observations: Observations,
+    unreached: Sequence[Unreached],
     end_ns: int,
-) -> tuple[ClusterFacts, ...]:
-    """Add the current inspections to the cluster that has the most of `members`, the best member list.
+) -> tuple[ClusterFacts | None, ...]:
+    """Add the current inspections to the cluster that has the most members of the best member list.
 
-    If the capture has no traffic of an inspected cluster, that cluster is appended.
+    If the capture has no traffic of an inspected cluster, that cluster is appended. After an address change, the
+    traffic of one server can look like a second cluster, which is replaced by None. `unreached` is by address.
     """
+    members = () if observations.supplied_members is None else observations.supplied_members.members
     addresses = {member.address for member in members}
     current = [
         found
@@ -56,18 +66,25 @@ def with_hosts(
         return tuple(clusters)
     lists = [_listed(members, directory) for directory in directories]
     matches = [sum(bool(facts.server(name)) for name, _ in each) for facts, each in zip(clusters, lists, strict=True)]
+
+    def completed(facts: ClusterFacts) -> ClusterFacts:
+        views = [_view(inspection, facts.listed) for inspection in current]
+        attempts = (_attempts(view, facts.listed, observations, unreached, end_ns) for view in views)
+        return _completed(facts, tuple(view._replace(attempts=next(attempts)) for view in views))
+
     if any(matches):
-        # After an address change, the traffic of one server can look like two clusters.
         ids = [found.facts.own.id for found in current if found.facts.own and found.facts.own.id]
+        kept = [
+            None if count and any(map(facts.server, ids)) else facts
+            for facts, count in zip(clusters, matches, strict=True)
+        ]
         best = matches.index(max(matches))
-        return tuple(
-            _completed(facts._replace(listed=listed), current) if at == best or any(map(facts.server, ids)) else facts
-            for at, (facts, listed) in enumerate(zip(clusters, lists, strict=True))
-        )
+        kept[best] = completed(clusters[best]._replace(listed=lists[best]))
+        return tuple(kept)
     end = Place(end_ns, 0)
     unknown = LeaderUnknown(min(found.first for found in current), end, "one_place")
     facts = ClusterFacts((), (), (), leader_unknown=(unknown,), end=end, listed=_listed(members, None))
-    return *clusters, _completed(facts, current)
+    return *clusters, completed(facts)
 
 
 def _listed(members: Sequence[Member], directory: Directory | None) -> tuple[ListedServer, ...]:
@@ -84,8 +101,7 @@ def _listed(members: Sequence[Member], directory: Directory | None) -> tuple[Lis
     return tuple(listed)
 
 
-def _completed(facts: ClusterFacts, inspections: Sequence[Inspection]) -> ClusterFacts:
-    views = tuple(_view(inspection, facts.listed) for inspection in inspections)
+def _completed(facts: ClusterFacts, views: tuple[HostView, ...]) -> ClusterFacts:
     silent = (ServerFact(name, (), (), "unknown", "", None, None) for name, _ in facts.listed if not facts.server(name))
     addresses = {name: (member.address,) for name, member in facts.listed}
     facts = facts._replace(
@@ -102,6 +118,11 @@ def _completed(facts: ClusterFacts, inspections: Sequence[Inspection]) -> Cluste
     for view in views:
         facts = _with_absences(facts, view)
     return _with_leadership(facts)
+
+
+def voters_of(facts: ClusterFacts) -> list[ServerName]:
+    """Return the voters according to the member list."""
+    return [name for name, member in facts.listed if member.role == "voter"]
 
 
 def is_sending(facts: ClusterFacts, name: ServerName) -> bool:
@@ -127,21 +148,34 @@ def lacks_address(facts: ClusterFacts, view: HostView) -> bool:
     return host.has_address is False and (host.is_bound_to_address or not is_reached)
 
 
+def has_responding_quorum(facts: ClusterFacts, view: HostView) -> bool:
+    """Whether a majority of the voters responds to probes, without the local server."""
+    voters = voters_of(facts)
+    return sum(name != view.server and view.responds(name) for name in voters) >= majority(len(voters))
+
+
 def is_uncontacted(facts: ClusterFacts, view: HostView) -> bool:
     """Whether a majority of the voters responds to probes, but no leader or candidate connects to this host."""
     own, process = view.facts.own, view.facts.process
     if own is None or process is None or process.is_contacted or view.is_spare or has_leader(facts, view):
         return False
-    voters = [name for name, member in facts.listed if member.role == "voter"]
-    up = sum(name in voters and name != view.server and probe.outcome == "responded" for name, probe in view.probes)
-    return up >= majority(len(voters)) and view.place.time_ns - process.started_ns >= facts.timing.reconnect_ns
+    return has_responding_quorum(facts, view) and view.place.time_ns - process.started_ns >= facts.timing.reconnect_ns
+
+
+def is_blocked(facts: ClusterFacts, view: HostView) -> bool:
+    """Whether the peers' connection attempts fail, although the local server has been able to accept them."""
+    process = view.facts.process
+    if process is None or process.is_out_of_files or not (view.attempts.failing and view.accepts_connections):
+        return False
+    is_hung = any(name == view.server and probe.outcome == "stalled" for name, probe in view.probes)
+    is_settled = view.place.time_ns - process.started_ns >= facts.timing.reconnect_ns
+    return is_settled and not is_hung and not (process.is_contacted and has_leader(facts, view))
 
 
 def is_unreachable(facts: ClusterFacts, view: HostView) -> bool:
     """Whether a fault of this host keeps the peers from connecting to it. Raft responds on the peer's connection."""
-    process = view.facts.process
-    is_deaf = process is not None and not process.is_listening
-    return is_deaf or view.is_paused or lacks_address(facts, view) or is_uncontacted(facts, view)
+    is_deaf = view.facts.process is not None and not view.accepts_connections
+    return is_deaf or lacks_address(facts, view) or is_uncontacted(facts, view) or is_blocked(facts, view)
 
 
 def _view(inspection: Inspection, listed: Sequence[ListedServer]) -> HostView:
@@ -150,6 +184,38 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer]) -> HostView:
     own = facts.own and names.get(facts.own.address, hosts_of(facts.own)[0])
     probes = tuple((names[probe.address], probe) for probe in facts.probes or () if probe.address in names)
     return HostView(own, facts, inspection.first, inspection.place, probes)
+
+
+def _attempts(
+    view: HostView,
+    listed: Sequence[ListedServer],
+    observations: Observations,
+    unreached: Sequence[Unreached],
+    end_ns: int,
+) -> Attempts:
+    own = view.facts.own
+    if own is None:
+        return Attempts()
+    here, port = {*map(canonical, own.hosts)}, split(own.address)[1]
+    peers = {canonical(host): name for name, member in listed if name != view.server for host in member.hosts}
+    tried = [
+        (peers[str(failure.sender)], split(failure.address)[0], failure.kind)
+        for failure in unreached
+        if failure.sender in peers and failure.kind in _ATTEMPTS and failure.times > 1 and failure.ended is None
+        if end_ns - failure.last.time_ns <= _RECENT_NS
+        and (failure.kind == "unresolved" or split(failure.address)[1] == port)
+    ]
+    routes = [
+        route for client, address, route in observations.all_routes() if client in here and split(address)[0] in peers
+    ]
+    begun = (each.accepted or view.first for route in routes for each in route.open if each.is_established)
+    is_brief = all(end_ns - place.time_ns < _SHORT_NS for place in begun)
+    closed = sum(len(route.ended(view.first.time_ns)) for route in routes)
+    return Attempts(
+        failing=tuple(dict.fromkeys(name for name, host, kind in tried if host in here and kind != "unresolved")),
+        other_host=next((host for _, host, _ in tried if host not in here and host not in peers), None),
+        is_turned_away=is_brief and closed >= _TURNED_AWAY and any(probe.api_status for _, probe in view.probes),
+    )
 
 
 def _rosters(facts: ClusterFacts, place: Place) -> tuple[Roster, ...]:
@@ -191,6 +257,8 @@ def _absences(facts: ClusterFacts, view: HostView) -> Iterator[Absence]:
     name, place = view.server, view.place
     if name is not None and (view.is_stopped or view.is_paused) and (facts.last_seen(name) or place) <= place:
         yield Absence(name, "down" if view.is_stopped else "hung", place, place, None, evidence="host")
+    leader = facts.acting_leader(place.time_ns)
+    is_leader = leader is not None and leader.leader == name  # then its own path is the one that counts
     running = {other.server for other in facts.hosts if other.facts.process is not None}
     for name, probe in view.probes:
         is_alive = is_sending(facts, name) or (
@@ -198,6 +266,8 @@ def _absences(facts: ClusterFacts, view: HostView) -> Iterator[Absence]:
         )
         if probe.outcome in _PROBED and not is_alive:
             yield Absence(name, _PROBED[probe.outcome], place, place, None, evidence="probe")
+        elif probe.outcome == "unreachable" and is_leader and name != view.server and not is_alive:
+            yield Absence(name, "gone", place, place, None, evidence="probe")
 
 
 def _with_leadership(facts: ClusterFacts) -> ClusterFacts:
@@ -222,7 +292,7 @@ def _with_leadership(facts: ClusterFacts) -> ClusterFacts:
 
 def _sole_voter(facts: ClusterFacts, view: HostView, missing: Collection[ServerName]) -> ServerName | None:
     """Return the only voter, if it runs and has nobody to send heartbeats to. It elects itself when it starts."""
-    voters = [name for name, member in facts.listed if member.role == "voter"]
+    voters = voters_of(facts)
     replicas = [name for name, member in facts.listed if member.role != "spare" and name not in missing]
     if len(voters) != 1 or replicas != voters:
         return None
@@ -232,12 +302,14 @@ def _sole_voter(facts: ClusterFacts, view: HostView, missing: Collection[ServerN
 
 def _has_no_quorum(facts: ClusterFacts, view: HostView) -> bool:
     """Whether too few voters run. The roles that a stopped server has stored may have changed since."""
-    voters = {name for name, member in facts.listed if member.role == "voter"}
+    voters = {*voters_of(facts)}
     down = {
         absence.server
         for absence in facts.absences
         if absence.ended is None and not absence.unwatched and (absence.kind == "down" or absence.evidence == "host")
     }
+    # A daemon that is still starting has no connection from before its certificate became invalid.
+    down |= {name for name, probe in view.probes if probe.is_api_unavailable and view.is_expired(probe)}
     if view.is_stopped or view.is_paused:
         return voters == {view.server} or all(name in down for name, _ in facts.listed)
     if not voters:

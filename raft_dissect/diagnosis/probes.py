@@ -1,0 +1,188 @@
+"""Findings from the probes of `health --probe`, and from the addresses and names that were probed."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta, timezone
+from http import HTTPStatus
+from statistics import median_low
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster.state.health import follows, health
+from raft_dissect.cluster.state.hosts import has_leader, is_sending, lacks_address, voters_of
+from raft_dissect.diagnosis.findings import Advice, Description, Finding
+from raft_dissect.diagnosis.words import quorum_impact, server, servers
+from raft_dissect.util.addresses import is_loopback, split
+from raft_dissect.util.quorum import majority
+from raft_dissect.util.units import duration
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.cluster.facts.hosts import HostView
+    from raft_dissect.values.host import Probe, ProbeOutcome
+
+_UNREACHED: dict[ProbeOutcome, str] = {
+    "rejected": "an ICMP error rejected the probe, as a firewall does",
+    "unreachable": "there is no route to it, or it does not answer ARP or neighbour solicitations",
+    "timeout": "the probe timed out",
+}
+_SKEW_SECONDS = 10
+"""LXD and Incus store a heartbeat time every 10 s, and call a member offline when theirs is 20 s old."""
+
+
+def peer_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
+    """Yield what one host has found out about all members, its own included."""
+    yield from _addresses(facts, view)
+    yield from _failed_probes(facts, view)
+    yield from certificate_faults(facts, view)
+    yield from _unready(facts, view)
+    yield from _clocks(view)
+
+
+def _warning(kind: str, names: Sequence[ServerName], text: Description, advice: Advice) -> Finding:
+    return Finding.of("warning", kind, text, advice, tuple(names), ())
+
+
+def _origin(view: HostView) -> str:
+    return "the probing host" if view.server is None else server(view.server)
+
+
+def _addresses(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
+    names = {member.address: name for name, member in facts.listed}
+    members = [member for member in view.facts.members if member.address in names]
+    is_remote = not all(is_loopback(host) for member in members for host in member.hosts)
+    for member in members:
+        name, host = names[member.address], split(member.address)[0]
+        # Debian resolves a host's own name to 127.0.1.1, which does no harm unless the server listens only there.
+        is_bound = name == view.server and view.facts.is_bound_to_address and all(map(is_loopback, member.hosts))
+        if member.resolved == ():
+            summary = f"{server(name)} has a name that does not resolve ({host})"
+            text = Description(summary, f"the lookup failed on {_origin(view)}")
+            yield _warning("name_unresolved", [name], text, Advice("check DNS and /etc/hosts on every member"))
+        elif is_remote and (is_loopback(host) or is_bound) and not is_sending(facts, name):
+            summary = f"{server(name)} has the loopback address {member.hosts[0]}"
+            text = Description(summary, "members on other hosts cannot connect to it")
+            action = "read `raft-dissect explain addresses`" if is_loopback(host) else f"correct {host} in /etc/hosts"
+            yield _warning("misconfigured", [name], text, Advice(action))
+
+
+def _failed_probes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
+    if (isolation := _isolation(facts, view)) is not None:
+        if not lacks_address(facts, view):
+            yield isolation
+        return
+    inspected = {other.server for other in facts.hosts if not other.accepts_connections}
+    for name, probe in view.probes:
+        # A host behind NAT need not reach its own address.
+        is_known = name in inspected or (name == view.server and probe.outcome != "stalled")
+        if probe.outcome != "responded" and not is_known:
+            yield _failed_probe(facts, view, name, probe)
+
+
+def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
+    """Describe a host that reaches too few members. It cannot tell whether their hosts or its own link have failed."""
+    peers = {name: probe.outcome for name, probe in view.probes if name != view.server}
+    failed, voters = [name for name, outcome in peers.items() if outcome != "responded"], voters_of(facts)
+    unreached = [name for name in failed if peers[name] in _UNREACHED]
+    if view.server is None or not any(name in unreached and member.role != "spare" for name, member in facts.listed):
+        return None
+    is_led = has_leader(facts, view)
+    if not is_led and len({*voters} - {*failed}) < majority(len(voters)):
+        doubt = "" if health(facts).state == "no_leader" else " unless only this member is cut off"
+        summary = f"{_origin(view)} gets no response from {servers(failed)}, so quorum is lost{doubt}"
+        action = f"check the host{'s' * (len(failed) > 1)} of {servers(failed)}, then this member's link and firewall"
+        return _warning("probe_failed", [view.server], Description(summary), Advice(action))
+    if len(unreached) < len(peers) or (is_led and len(peers) == 1):
+        return None
+    summary = f"{_origin(view)} cannot connect to any other member"
+    text = Description(summary, f"the probes of {servers(unreached)} failed")
+    return _warning("probe_failed", [view.server], text, Advice("check its own link and firewall, and then the others"))
+
+
+def _failed_probe(facts: ClusterFacts, view: HostView, name: ServerName, probe: Probe) -> Finding:
+    action = "check its log, its load and its disk" if name == view.server else "run `sudo raft-dissect health` there"
+    if probe.outcome in _UNREACHED:
+        fault, detail = f"cannot be reached from {_origin(view)}", _UNREACHED[probe.outcome]
+        action = "check its host, its address and the firewalls on the path"
+    elif is_sending(facts, name):
+        verb = "refuses" if probe.outcome == "refused" else "does not answer"
+        fault, detail = f"is running, but {verb} new connections", ""
+    elif probe.outcome == "refused":
+        fault, detail = "refuses connections", f"its process is not running, or does not listen on {probe.address}"
+    else:
+        fault, detail = "does not respond", "its host accepted a connection, but the TLS handshake timed out"
+    is_absent = any(absence.server == name and absence.ended is None for absence in facts.absences)
+    text = Description(f"{server(name)} {fault}", detail, quorum_impact(facts, name) if is_absent else "")
+    return _warning("probe_failed", [name], text, Advice(action))
+
+
+def certificate_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
+    """Yield the certificates that the other members cannot accept."""
+    yield from _invalid_certificates(view)
+    leader = health(facts).leader
+    # An application may trust several issuers, which shows when the server takes part in Raft.
+    trusted = [name for name, _ in view.probes if leader and (name == leader.leader or follows(facts, name, leader))]
+    issuers = {name: probe.issuer for name, probe in view.probes if probe.issuer}
+    advice = Advice("check whether it was reinstalled, or its certificate was replaced")
+    for name in view.strangers:
+        if name not in issuers:
+            summary = f"another program responds at the address of {server(name)}"
+            text = Description(summary, "it does not use TLS, unlike the other members")
+            yield _warning("certificate_foreign", [name], text, Advice("run `ss -tlnp` on that host"))
+        elif name not in trusted:
+            summary = f"{server(name)} presents a certificate that is foreign to the cluster"
+            yield _warning("certificate_foreign", [name], Description(summary, "the others share an issuer"), advice)
+    if len(issuers) == len({*issuers.values()}) == 2 and not issuers.keys() <= {*trusted}:
+        names = sorted(issuers, key=trusted.__contains__)
+        text = Description(f"{servers(names)} present certificates from different issuers")
+        yield _warning("certificate_foreign", names, text, Advice("check whether one of them was reinstalled"))
+
+
+def _invalid_certificates(view: HostView) -> Iterator[Finding]:
+    """Yield one finding for each invalid validity period, because the members usually share one certificate."""
+    invalid: dict[str, list[ServerName]] = {}
+    for name, probe in view.probes:
+        if view.is_expired(probe):
+            invalid.setdefault(f"expired on {_day(probe.not_after)}", []).append(name)
+        elif view.is_premature(probe):
+            invalid.setdefault(f"is not valid before {_day(probe.not_before)}", []).append(name)
+    for why, names in invalid.items():
+        summary = f"the certificate of {servers(names)} {why}"
+        text = Description(summary, "members that verify it cannot open new connections")
+        yield _warning("certificate_invalid", names, text, Advice("check the clocks, then renew it"))
+
+
+def _day(seconds: int | None) -> str:
+    try:
+        return f"{datetime.fromtimestamp(0, timezone.utc) + timedelta(seconds=seconds or 0):%Y-%m-%d}"
+    except OverflowError:  # from a damaged capture
+        return "an unknown date"
+
+
+def _unready(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
+    """Yield the daemons that serve no requests. Without a leader, no daemon can finish its start."""
+    names = sorted((name for name, probe in view.probes if probe.is_api_unavailable), key=str)
+    if view.server in names and not (view.is_spare or has_leader(facts, view)):
+        names.remove(view.server)
+    is_served = any(probe.api_status == HTTPStatus.OK for _, probe in view.probes)
+    if names and (is_served or health(facts).leader is not None):
+        summary = f"the API of {servers(names)} is unavailable, as during a start or an incomplete upgrade"
+        advice = Advice(
+            "check the daemon's log, and that all members run the same version, offline ones included",
+            "An upgraded member waits until every other member is upgraded or removed.",
+        )
+        yield _warning("not_ready", names, Description(summary, "`GET /1.0` times out, or has status 503"), advice)
+
+
+def _clocks(view: HostView) -> Iterator[Finding]:
+    """Yield the members whose clocks are far from the median. Of two, either may be wrong."""
+    offsets = {name: probe.clock_offset for name, probe in view.probes if probe.clock_offset is not None}
+    usual = median_low(offsets.values()) if offsets else 0
+    reference = next((name for name, offset in offsets.items() if offset == usual), "")
+    for name, offset in offsets.items():
+        if abs(offset - usual) >= _SKEW_SECONDS:
+            difference = f"{duration(abs(offset - usual))} {'ahead of' if offset > usual else 'behind'}"
+            summary = f"the clock of {server(name)} is {difference} that of {server(reference)}"
+            text = Description(summary, context="LXD and Incus then report running members as offline.")
+            yield _warning("clock_skew", [name], text, Advice("synchronize the clocks with NTP"))
