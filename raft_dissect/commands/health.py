@@ -19,7 +19,7 @@ from raft_dissect.commands.capturing import (
 from raft_dissect.commands.each_options import add_each, wants_each
 from raft_dissect.commands.exits import HEALTH, complain, ignore_broken_pipe, usage
 from raft_dissect.commands.members import load_members
-from raft_dissect.commands.referral import referred_to_leader, sees_all_it_can, with_probe_hint
+from raft_dissect.commands.referral import referred_to_leader, sees_all_it_can, with_probe_hint, with_wait_hint
 
 if TYPE_CHECKING:
     import argparse
@@ -49,10 +49,12 @@ _MAX_SECONDS = 12.0
 """Covers two dqlite election timeouts, and enough heartbeats to recognize their pattern in TLS traffic."""
 _DOUBT_SECONDS = 45.0
 """The maximum while writes look slow or fail. An idle LXD writes every 10 s, and four slow writes prove a fault."""
-_PROBING_SECONDS = 10.0
-"""The maximum with `--probe`. It covers a probe that times out twice, and leaves time to start within 15 s."""
-_MIN_PROBING_SECONDS = 6.0
-"""The least that remains of it after a slow start. It covers one timeout of a probe."""
+_PROBING_SECONDS = 11.5
+"""With `--probe`, the watch ends this long after the start of the program, which must answer within 15 s."""
+_DISK_SECONDS = 5.0
+"""The part of that time for the check of a stopped server's directory. The probes follow it."""
+_MAX_START_SECONDS = 5.0
+"""A process that is older than this when the command begins was another program before, such as a shell."""
 _WAIT_SECONDS = 300.0
 _OF_HOST = ("--local", "--probe", "--write", "--data-dir")
 _HISTORY_NS = 600_000_000_000
@@ -88,15 +90,11 @@ class _StopRule(NamedTuple):
 
     least: float
     most: float
-    """The maximum capture duration in seconds; `least` is the minimum."""
+    """The maximum capture duration in seconds. It takes precedence over `least`, the minimum."""
     in_doubt: float
     """Replaces `most` while the latest writes leave the state in doubt."""
     states: tuple[HealthState, ...]
     """The health states that end the capture once `least` seconds have elapsed."""
-
-
-_IDLE = _StopRule(0, _PROBING_SECONDS, _PROBING_SECONDS, ("healthy", "degraded", "no_leader", "unknown"))
-"""Without a running server, only the probes take time."""
 
 
 def add(commands: Commands) -> None:
@@ -205,9 +203,10 @@ def _capture(options: argparse.Namespace) -> int:
     from raft_dissect.capture.running_time import RunningTime
     from raft_dissect.commands.local_member import LocalMember, find_member
     from raft_dissect.dissection import Dissection
+    from raft_dissect.host.inspection import own_age_seconds
     from raft_dissect.report.times import Clock
 
-    begun = time.monotonic()
+    begun = time.monotonic() - min(own_age_seconds(), _MAX_START_SECONDS)
     local = find_member(options, begun + (options.wait or 0))
     if local is None and options.local:
         return _print_absent(options)
@@ -215,7 +214,7 @@ def _capture(options: argparse.Namespace) -> int:
     members = load_members(options, detected.members if detected else None)
     is_idle, running = local is None or stopped is not None, RunningTime()
     with ExitStack() as stack:
-        capture = _open(options, local, members, stack)
+        capture = _open(options, local, members, stack, begun)
         key_log = open_key_log(options)
         import_all(_IMPORTED_LATER)
         drop_privileges(options.user, is_loaded=True)
@@ -230,18 +229,19 @@ def _capture(options: argparse.Namespace) -> int:
             members=members if options.members else None,
         )
         dissection.observations.supplied_members = members  # until an inspection supplies a better list
-        stop = _IDLE if is_idle else _stop_rule(options, begun)
+        stop = _stop_rule(options, begun, is_idle=is_idle)
         report = _watch(dissection, stop, options, detected)
+        is_cut_short = stop.most < stop.least or _is_pending(dissection, options, detected)
         is_unexplained = not (report.clusters or any(facts.hosts for facts in report.all_clusters))
         if not options.quiet and is_unexplained and _conditions(report, options)[0].state == "unknown":
             warn_of_silence(capture)
     for problem in (*recording.problems, *(_unprobed(dissection) if options.probe else ())):
         complain(problem)
-    return _print(report, options, Clock(options.tz, running.clock_ns), detected)
+    return _print(report, options, Clock(options.tz, running.clock_ns), detected, is_cut_short=is_cut_short)
 
 
 def _open(
-    options: argparse.Namespace, local: LocalMember | None, members: MemberList | None, stack: ExitStack
+    options: argparse.Namespace, local: LocalMember | None, members: MemberList | None, stack: ExitStack, begun: float
 ) -> Capturing:
     """Start the inspection and the capture."""
     from raft_dissect.commands.local_member import inspect_once, with_inspection
@@ -253,11 +253,14 @@ def _open(
     if not (detected or stopped or options.probe):
         capture = stack.enter_context(open_source(options, None))
         return with_inspection(capture, members, inspect_once(options, None, members))[0]
-    target = Target(detected and detected.server, stopped, members.members if members and options.members else None)
+    supplied = members.members if members and options.members else None
+    is_limited = options.probe and not (options.seconds or options.wait)
+    target = Target(detected and detected.server, stopped, supplied, _DISK_SECONDS if is_limited else 0)
     watch = stack.enter_context(HostWatch(target, options.user, probes=options.probe))  # before any thread starts
     is_idle = local is None or stopped is not None
     capture = stack.enter_context(IdleCapture() if is_idle else open_source(options, detected))
-    facts = watch.wait(None if is_idle else 0)
+    patience = _probing_seconds(begun) if is_limited else None
+    facts = watch.wait(patience if is_idle else 0)
     return InspectedCapture(capture, facts, lambda: watch.wait(0))
 
 
@@ -281,8 +284,17 @@ def _recording(options: argparse.Namespace, capture: Capturing, stack: ExitStack
     return stack.enter_context(closing(Recording(capture, writer)))
 
 
-def _stop_rule(options: argparse.Namespace, begun: float) -> _StopRule:
-    """`begun` is the start of the command in monotonic seconds. Setting up takes seconds on an overloaded host."""
+def _probing_seconds(begun: float) -> float:
+    """Return the time that is left to watch. A host that is slow to start the program is also slow to end it."""
+    passed = time.monotonic() - begun
+    return max(_PROBING_SECONDS - passed - passed / 4, 0)
+
+
+def _stop_rule(options: argparse.Namespace, begun: float, *, is_idle: bool) -> _StopRule:
+    """`begun` is the start of the program in monotonic seconds. Setting up takes seconds on an overloaded host."""
+    if is_idle:  # only the probes take time
+        most = _PROBING_SECONDS if options.seconds or options.wait else _probing_seconds(begun)
+        return _StopRule(0, most, most, ("healthy", "degraded", "no_leader", "unknown"))
     if options.seconds:
         return _StopRule(options.seconds, options.seconds, options.seconds, ())
     if options.wait:
@@ -290,7 +302,7 @@ def _stop_rule(options: argparse.Namespace, begun: float) -> _StopRule:
         most = max(begun + options.wait - time.monotonic(), least)
         return _StopRule(least, most, most, ("healthy",))
     if options.probe:
-        most = max(_PROBING_SECONDS - (time.monotonic() - begun), _MIN_PROBING_SECONDS)
+        most = _probing_seconds(begun)
         return _StopRule(_MIN_SECONDS, most, most, ("healthy", "degraded", "no_leader"))
     in_doubt = _MAX_SECONDS if options.nagios else _DOUBT_SECONDS  # an agent kills a plugin that exceeds its timeout
     return _StopRule(_MIN_SECONDS, _MAX_SECONDS, in_doubt, ("healthy", "degraded", "no_leader"))
@@ -306,21 +318,28 @@ def _watch(dissection: Dissection, stop: _StopRule, options: argparse.Namespace,
     for batch, tick_ns in dissection.beats(_POLL_NS):
         builder.feed(batch)
         passed = time.monotonic() - begun
-        if tick_ns is None or passed < stop.least:
+        if tick_ns is None and passed >= stop.in_doubt + _POLL_NS / 1e9:  # the analysis lags behind the capture
+            break
+        if tick_ns is None or passed < min(stop.least, stop.most):
             continue
         report = builder.report(dissection, tick_ns)
         found = _conditions(report, options)
         has_doubts = any(condition.has_doubts for condition in found)
         if passed >= (stop.in_doubt if has_doubts else stop.most):
             return report
-        inspected = [inspection.facts for inspection in dissection.inspections.values()]
-        is_probing = options.probe and any(facts.members and facts.probes is None for facts in inspected)
-        is_pending = is_probing or ((options.probe or detected is not None) and not inspected)
         is_final = not (options.seconds or options.wait or options.local or has_doubts)
-        if not is_pending and (worst(found) in stop.states or (is_final and sees_all_it_can(report, found, detected))):
+        is_conclusive = worst(found) in stop.states or (is_final and sees_all_it_can(report, found, detected))
+        if is_conclusive and not _is_pending(dissection, options, detected):
             return report
         builder.forget(tick_ns - _HISTORY_NS, dissection)
     return builder.report(dissection)
+
+
+def _is_pending(dissection: Dissection, options: argparse.Namespace, detected: Sources | None) -> bool:
+    """Whether the first inspection or the first probes are still to come."""
+    inspected = [inspection.facts for inspection in dissection.inspections.values()]
+    is_probing = options.probe and any(facts.members and facts.probes is None for facts in inspected)
+    return bool(is_probing or ((options.probe or detected is not None) and not inspected))
 
 
 def _conditions(report: Report, options: argparse.Namespace) -> tuple[Condition, ...]:
@@ -334,11 +353,20 @@ def _conditions(report: Report, options: argparse.Namespace) -> tuple[Condition,
     return found
 
 
-def _print(report: Report, options: argparse.Namespace, clock: Clock, detected: Sources | None = None) -> int:
+def _print(
+    report: Report,
+    options: argparse.Namespace,
+    clock: Clock,
+    detected: Sources | None = None,
+    *,
+    is_cut_short: bool = False,
+) -> int:
     """Print the health of the clusters, and return the corresponding exit code."""
     from raft_dissect.report.names import names_in
 
     found = _conditions(report, options)
+    if not (options.files or options.seconds or options.wait):
+        found = with_wait_hint(found, is_cut_short=is_cut_short and options.probe)
     if detected is not None and not options.local:
         found = referred_to_leader(report, found, detected)
     if not (options.probe or options.local) and not options.files:

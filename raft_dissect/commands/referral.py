@@ -1,4 +1,4 @@
-"""When `health` cannot see the whole cluster from its host, directs the user to the leader's host or to probes."""
+"""When `health` cannot see the whole cluster, directs the user to the leader, to probes or to `--wait`."""
 
 from __future__ import annotations
 
@@ -6,11 +6,14 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from raft_dissect.util.addresses import is_place, split
+from raft_dissect.util.references import Text, joined, template_of
 
 if TYPE_CHECKING:
     from raft_dissect.capture.detection import Sources
     from raft_dissect.report import Report
     from raft_dissect.results.condition import Condition
+
+_WAIT = "add --wait 60 to watch for longer"
 
 
 def leader_to_ask(report: Report, conditions: tuple[Condition, ...], local: Sources) -> str | None:
@@ -37,24 +40,47 @@ def referred_to_leader(report: Report, conditions: tuple[Condition, ...], local:
     step = f"{'' if report.all_clusters[0].hosts else 'this server is a follower, so '}run this command on {host}"
     return (
         condition._replace(
-            next_step=f"{condition.next_step}; {step}" if condition.findings and not condition.remarks else step
+            next_step=joined("; ", (condition.next_step, step))
+            if condition.findings and not condition.remarks
+            else step
         ),
     )
 
 
 def sees_all_it_can(report: Report, conditions: tuple[Condition, ...], local: Sources | None) -> bool:
-    """Whether a longer capture would add nothing: the local server is a follower or a spare, or cannot be reached."""
-    from raft_dissect.cluster.state.hosts import is_unreachable  # imported lazily: start-up time
+    """Whether a longer capture would add nothing: the local server is a follower or a spare, or has no listener."""
+    views = [view for facts in report.all_clusters if not facts.leaders for view in facts.hosts if view.facts.process]
+    is_idle = any(view.is_spare or not view.accepts_connections for view in views)
+    # A member that is not promoted may see the leader's failed attempts to reach it.
+    awaits_promotion = any(
+        found.members and len(found.members.voters) == 1 < len(found.members.others) for found in conditions
+    )
+    if local is None or awaits_promotion:
+        return False
+    return is_idle or leader_to_ask(report, conditions, local) is not None
 
-    views = [(facts, view) for facts in report.all_clusters for view in facts.hosts]
-    is_idle = any((view.is_spare or is_unreachable(facts, view)) and not facts.leaders for facts, view in views)
-    return local is not None and (is_idle or leader_to_ask(report, conditions, local) is not None)
+
+def with_wait_hint(conditions: tuple[Condition, ...], *, is_cut_short: bool) -> tuple[Condition, ...]:
+    """Return the conditions, and suggest `--wait` where more time would decide the state.
+
+    `is_cut_short` means that the time limit left too little of the watch to call a cluster healthy.
+    """
+    reason = "no fault was found, but this host was too slow to finish the checks in time"
+
+    def hinted(condition: Condition) -> Condition:
+        if is_cut_short and condition.state == "healthy":
+            statement = condition.statement and reason
+            return condition._replace(state="unknown", reason=reason, next_step=_WAIT, statement=statement)
+        step = condition.next_step
+        return condition._replace(next_step=step and Text(template_of(step).replace("capture for longer", _WAIT)))
+
+    return tuple(map(hinted, conditions))
 
 
 def with_probe_hint(report: Report, conditions: tuple[Condition, ...]) -> tuple[Condition, ...]:
     """Return the conditions, and suggest `--probe` where the members are known but their state is not."""
     return tuple(
-        condition._replace(next_step=f"{condition.next_step}; add --probe to check the other members")
+        condition._replace(next_step=joined("; ", (condition.next_step, "add --probe to check the other members")))
         if condition.state == "unknown" and facts is not None and facts.hosts and len(facts.listed) > 1
         else condition
         for condition, facts in zip_longest(conditions, report.all_clusters)
