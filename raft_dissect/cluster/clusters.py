@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 from raft_dissect.cluster.servers.addresses import configured_key, keys_of, port_of
 from raft_dissect.cluster.servers.answers import partners, same_candidate
 from raft_dissect.util.addresses import is_loopback
+from raft_dissect.util.bounded import put
 from raft_dissect.values import (
     Diagnostic,
     Endpoint,
@@ -110,6 +111,7 @@ class Clusters(Generic[L]):
         self._clusters: dict[Stream, _Cluster[L]] = {}
         self._listening: dict[str, _Cluster[L]] = {}  # by "host:port"
         self._ports: dict[str, set[int]] = {}  # host: its listening ports
+        self._same_process: dict[str, tuple[str, ...]] = {}  # host: all addresses of the traced process that uses it
         self._anonymous: dict[Stream, _Cluster[L]] = {}  # streams with an unknown sender, oldest first
         self._ended: list[Stream] = []  # closed in the latest batch; callers may still look them up
         self._live: list[_Cluster[L]] = []
@@ -127,6 +129,9 @@ class Clusters(Generic[L]):
             stream = _stream_of(event)
             if stream is not None and stream not in self._clusters:
                 self._place(stream)
+            elif isinstance(event, ProcessEvent) and len(event.hosts) > 1:
+                for host in event.hosts:
+                    put(self._same_process, host, event.hosts)
         self._place_all(batch, row, batch.rows)
         self._feed_placed(batch, row)
         for stream in self._ended:
@@ -224,7 +229,9 @@ class Clusters(Generic[L]):
                 self._place(stream)
 
     def _place(self, stream: Stream) -> None:
-        keys = keys_of(stream)
+        # All connections of a traced process belong to one server, whichever of its addresses they come from.
+        own = self._same_process.get(stream.source.host, ())
+        keys = [*keys_of(stream), *(str(Endpoint(host, stream.destination.port)) for host in own)]
         found = {self._listening[key].root for key in keys if key in self._listening}
         found |= {cluster for cluster in self._live if any(cluster.analysis.knows(key) for key in keys)}
         cluster = self._join(found) if found else self._new()

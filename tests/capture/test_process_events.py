@@ -89,6 +89,14 @@ def test_a_process_on_the_wildcard_address_is_located_by_its_first_connection() 
         assert [(event.kind, event.hosts) for event in finish(capture)] == [("attached", ()), ("attached", (OWN,))]
 
 
+def test_a_process_that_starts_to_use_another_address_is_located_again() -> None:
+    networks.ip("address add 10.1.0.7/24 dev v0")
+    with server(f"listen({OWN!r})") as process, open_processes([process.pid]) as capture:
+        process.do(f"held = socket.create_connection(({OWN!r}, listener.getsockname()[1]), 5, ('10.1.0.7', 0))")
+        process.do("held.getsockname()")
+        assert [event.hosts for event in finish(capture)] == [(OWN,), (OWN, "10.1.0.7")]
+
+
 def test_failed_connection_attempts_have_their_peer_and_error() -> None:
     errors = {OWN: "refused", BLACKHOLE: "unreachable", NO_ROUTE: "unreachable", PROHIBITED: "prohibited"}
     errors[SILENT] = "timeout"

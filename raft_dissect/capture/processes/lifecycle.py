@@ -52,8 +52,8 @@ class _Process:
         """The kind of the process's first event; None once that event has been emitted."""
         self.is_server = is_server
         self.addresses: dict[str, None] = {}
-        self.is_located = False
-        """Whether an event has carried an address other than loopback."""
+        self.announced: tuple[str, ...] = ()
+        """The addresses in its latest event."""
         self.attempts: dict[int, _Attempt] = {}
         """Connection attempts in progress, by socket."""
         self.failures: dict[tuple[Endpoint, ConnectError], int] = {}
@@ -149,11 +149,11 @@ class Lifecycle:
             self._event(process, "connect_failed", time_ns, peer, error)
 
     def _announce(self, process: _Process, time_ns: int) -> None:
-        """Emit a server's first event once it has an address. Emit `attached` again for its first routable address."""
+        """Emit a server's first event once it has an address. Emit `attached` again for each new routable address."""
         hosts = process.hosts
         if hosts and process.opening is not None:
             self._open(process, time_ns)
-        elif hosts and not process.is_located and not is_loopback(hosts[0]):
+        elif hosts and hosts != process.announced and not is_loopback(hosts[0]):
             self._event(process, "attached", time_ns)
 
     def _open(self, process: _Process, time_ns: int) -> None:
@@ -170,6 +170,5 @@ class Lifecycle:
         error: ConnectError | None = None,
     ) -> None:
         if process.is_server:
-            hosts = process.hosts
-            process.is_located = bool(hosts) and not is_loopback(hosts[0])
+            hosts = process.announced = process.hosts
             self._emit(ProcessEvent(kind, Place(self._clock_ns(time_ns), 0, self._file), hosts, peer, error))
