@@ -197,10 +197,11 @@ class Paths:
 
     def topology(self) -> Topology:
         """Return the links and addresses of the servers, with their current names."""
-        known = len(self._paths), self.history.changes, self._servers.identified, self._servers.identities.changes
+        directory = self.history.directory()
+        known = len(self._paths), directory
         if self._topology is None or known != self._topology[0]:
             links = (RaftLink(ends[0].name, ends[1].name, path.connections) for ends, path in self._paths.items())
-            self._topology = known, topology(links, self.history.directory())
+            self._topology = known, topology(links, directory)
         return self._topology[1]
 
     def closed(self, stream: Stream, place: Place) -> None:

@@ -83,13 +83,9 @@ class Server:
         return self.merged.resolved if self.merged is not None else self
 
     @property
-    def is_new(self) -> bool:
-        """Whether the server was added during the capture, and neither it nor its host had sent a message before."""
-        return self.added is not None and (self.first_seen is None or self.first_seen >= self.added)
-
-    def was_there(self, place: Place) -> bool:
-        """Whether the server had been added by the time of `place`; True if the addition was not captured."""
-        return self.added is None or place >= self.added
+    def joined(self) -> Place | None:
+        """When the server was added; None if that was not captured, or if it or its host had sent a message before."""
+        return self.added if self.added is None or self.first_seen is None or self.first_seen >= self.added else None
 
     def absorb(self, other: Server) -> None:
         other.merged = self

@@ -235,12 +235,13 @@ class _Address:
     def moved(self, successor: ServerName, lost: Unreached) -> Rebinding:
         """Return the period of a move that Raft traffic shows.
 
-        Refusals before the handshake that announces the new address are those of a restart.
+        Once a handshake has shown the new address, attempts at the old one are no longer attributed to the server.
+        Refusals before that handshake are those of a restart.
         """
-        early = (failure.place for failure in self._lost if failure.receiver == self._name)
-        first = min((lost.place, *early))
-        back = self._working_from(first.time_ns) if lost.elsewhere else None
-        return self._period(first, back)._replace(basis="raft", is_proven=True, successor=successor, lost=lost)
+        early = [failure for failure in self._lost if failure.receiver == self._name and not failure.elsewhere]
+        first = min(failure.place for failure in (lost, *early))
+        last = max((failure.last for failure in early), default=first) if lost.elsewhere else None
+        return self._period(first, last)._replace(basis="raft", is_proven=True, successor=successor, lost=lost)
 
     def _is_tried(self, failure: Unreached) -> bool:
         return failure.receiver == self._name and split(failure.address)[0] == self._host
