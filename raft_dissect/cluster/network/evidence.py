@@ -307,14 +307,14 @@ class Evidence:
         """Return when a host last used an address for ARP or neighbour discovery; 0 if it never did."""
         return self._observations.hardware.confirmed_ns.get(host, 0)
 
-    def connections_of(self, host: str, evidence_kind: EvidenceKind, *, as_client: bool) -> LifeSigns:
-        """Like `at_port`, for the connections to or from one address, whichever server it belongs to."""
-        found = (
-            route
-            for client, address, route in self._observations.all_routes()
-            if host == (client if as_client else split(address)[0]) and self.directory.at(address) is not None
-        )
-        return self._signs(found, evidence_kind)
+    def opened_from(self, host: str, evidence_kind: EvidenceKind) -> LifeSigns:
+        """Like `at_port`, for the connections from one address to any port of the cluster."""
+        return self._signs((clients[host] for _, clients in self._ports if host in clients), evidence_kind)
+
+    def opened_to(self, host: str, evidence_kind: EvidenceKind) -> LifeSigns:
+        """Like `at_port`, for the connections to one address, whichever server it belongs to."""
+        ports = (self._observations.routes.get(str(Endpoint(host, port)), {}) for port in self.directory.ports)
+        return self._signs((route for clients in ports for route in clients.values()), evidence_kind)
 
     def packets_from(self, host: str) -> LifeSigns:
         """Return the times at which one address sent any TCP packet."""

@@ -110,12 +110,12 @@ class _Address:
         own = [failure for failure in self._failures if failure.last.time_ns >= first_ns]
         if not own:
             return None
-        served = evidence.connections_of(self._host, "served", as_client=True)
+        served = evidence.opened_from(self._host, "served")
         following = evidence.raft_from(name).sustained_from(first_ns, thresholds.BLOCKED_NS)
         back = min(filter(None, (served.first_from(first_ns + thresholds.TOGETHER_NS), following)), default=None)
         period = first_ns - thresholds.IN_FLIGHT_NS, (back or evidence.end).time_ns
         # The other host resets each handshake, which the server itself sees as a timeout.
-        resets = len(evidence.connections_of(self._host, "brief", as_client=True).starts(*period))
+        resets = len(evidence.opened_from(self._host, "brief").starts(*period))
         is_announced = any(claim.is_unsolicited and claim.mac == receiving.mac for claim in self._claims)
         timeouts = [lost for lost in own if is_announced and lost.sender == name and lost.kind == "unanswered"]
         early = sum(lost.times for lost in timeouts if lost.place.time_ns + thresholds.BLOCKED_NS <= period[1])
@@ -196,9 +196,8 @@ class _Address:
     def _confirmed_ns(self, until_ns: int) -> int:
         """Return the last time up to `until_ns` at which some host evidently had the address; 0 if none did."""
         evidence, host = self._evidence, self._host
-        signs = evidence.connections_of(host, "accepted", as_client=True)
-        for kind in ("accepted", "refused"):
-            signs |= evidence.connections_of(host, kind, as_client=False)
+        signs = evidence.opened_from(host, "accepted") | evidence.opened_to(host, "accepted")
+        signs |= evidence.opened_to(host, "refused")
         if ":" not in host:  # unlike IPv6, Linux sends nothing from an IPv4 address that was removed
             signs |= evidence.packets_from(host)
         last, neighbour_ns = signs.last_until(until_ns), min(evidence.confirmed_ns(host), until_ns)
@@ -212,16 +211,16 @@ class _Address:
         if any(claim.mac == mac for host in listening for claim in evidence.claims(host)[-1:] if host != self._host):
             return []  # a router, ipvlan or proxy ARP
         hosts = (host for host in evidence.hosts_at(mac) if host != self._host)
-        return [host for host in hosts if evidence.connections_of(host, "held", as_client=True).first_from(0)]
+        return [host for host in hosts if evidence.opened_from(host, "held").first_from(0)]
 
     def _is_active(self, host: str, since: Place) -> bool:
         evidence, since_ns = self._evidence, since.time_ns + thresholds.IN_FLIGHT_NS
-        sent = evidence.packets_from(host) | evidence.connections_of(host, "sent", as_client=True)
+        sent = evidence.packets_from(host) | evidence.opened_from(host, "sent")
         return evidence.confirmed_ns(host) >= since_ns or sent.first_from(since_ns) is not None
 
     def _has_coexisted(self, other: str, until: Place) -> bool:
         """Whether another address was in use while this one still worked, so that it is just a second address."""
-        first = self._evidence.connections_of(other, "held", as_client=True).first_from(0)
+        first = self._evidence.opened_from(other, "held").first_from(0)
         return first is not None and self._confirmed_ns(until.time_ns) > first.time_ns + thresholds.TOGETHER_NS
 
     def _is_announced(self, macs: Iterable[str]) -> bool:
