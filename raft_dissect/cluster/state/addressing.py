@@ -14,7 +14,7 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import Rebinding
 from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.state.moves import moves
-from raft_dissect.util.addresses import split
+from raft_dissect.util.addresses import is_literal, split
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -36,7 +36,7 @@ def rebindings(facts: ClusterFacts, evidence: Evidence) -> tuple[Rebinding, ...]
     found = []
     ends = (name for failure in facts.unreached for name in (failure.receiver, failure.sender))
     for name in dict.fromkeys((*(server.name for server in facts.servers), *ends)):
-        for host in sorted(evidence.hosts(name)):
+        for host in sorted(filter(is_literal, evidence.hosts(name))):
             address = _Address(name, host, facts, evidence)
             found += [address.taken(), address.abandoned()]
     for server, lost in moves(facts):
@@ -173,7 +173,7 @@ class _Address:
         unresolved = [failure for failure in inbound if failure.kind == "unresolved"]
         mac = [claim.mac for claim in (self._claims or evidence.source_claims(self._host))[-1:]]
         siblings = [host for known in mac for host in self._other_hosts(known)]
-        others = (*siblings, *sorted(set(evidence.hosts(self._name)) - {self._host}))
+        others = (*siblings, *sorted(set(filter(is_literal, evidence.hosts(self._name))) - {self._host}))
         active = (host for host in others if self._is_active(host, first))
         new = next((host for host in active if unresolved or not self._has_coexisted(host, first)), None)
         # The open sockets of a removed IPv6 address keep sending, while neighbour solicitations get no reply.

@@ -88,5 +88,6 @@ def _is_the_moved_server(facts: ClusterFacts, server: ServerFact, lost: Unreache
     is_sought = any(failure.receiver == server.name for failure in facts.unreached)
     is_leader = any(leadership.leader == server.name for leadership in facts.leaders)
     silent_since = facts.last_seen(lost.receiver)
-    is_successor = silent_since is None or (isinstance(lost.receiver, str) and silent_since < server.first_seen)
+    is_stranger = isinstance(lost.receiver, str) and all(path.receiver != server.name for path in facts.paths)
+    is_successor = silent_since is None or (is_stranger and silent_since < server.first_seen)
     return is_successor and not (is_served or is_sought or is_leader)
