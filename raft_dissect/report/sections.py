@@ -109,6 +109,8 @@ _REPLICATION = attrgetter("replication")
 _LINK = column("~link|", pair("leader", "follower"))
 _LEADER_AND_FOLLOWER = (_LINK, *_columns(server, leader="|leader", follower="|follower"))
 
+NOTABLE_SECONDS = 0.1
+"""The shortest leaderless period that is worth a mention. Even a leadership transfer causes a brief gap."""
 TOPICS = ("leadership", "log", "network")
 SECTIONS: dict[str, Section] = {
     "servers": _section(

@@ -21,6 +21,7 @@ from raft_dissect.report.html.summary import finding_item, members, verdict
 from raft_dissect.report.html.tables import TablePart, Tables, missing, table
 from raft_dissect.report.html.timeline import History, Timeline, definitions
 from raft_dissect.report.names import addresses_of, names_in
+from raft_dissect.report.sections import NOTABLE_SECONDS
 from raft_dissect.report.words import SKIPPED, about_tls, about_wrappers, losses, other_connections
 from raft_dissect.results.condition import conditions
 from raft_dissect.util.units import counted, duration, size
@@ -292,7 +293,7 @@ def _decoded_tiles(facts: ClusterFacts) -> list[tuple[str, str]]:
     votes = sum(not election.pre_vote for election in facts.elections)
     return [
         _tile(len(facts.servers), "server"),
-        (f"{min(terms)} to {max(terms)}", "terms") if len(set(terms)) > 1 else (str(*terms[:1]), "term"),
+        (f"{min(terms)} to {max(terms)}", "terms") if len(set(terms)) > 1 else (str(*terms[:1]), "current term"),
         _tile(len(facts.leaders), "leadership period"),
         _leaderless_tile(facts),
         _tile(votes, "election"),
@@ -315,7 +316,7 @@ def _estimated_tiles(facts: ClusterFacts) -> list[tuple[str, str]]:
 
 def _leaderless_tile(facts: ClusterFacts) -> tuple[str, str]:
     seconds = sum(interval.seconds for interval in facts.leaderless)
-    return duration(seconds) if seconds else "", "without a leader"
+    return duration(seconds) if seconds >= NOTABLE_SECONDS else "", "without a leader"
 
 
 def _tile(count: int, noun: str, more: str = "") -> tuple[str, str]:

@@ -92,7 +92,7 @@ tbody tr:has(:target){background:var(--target)}
 .frame{position:relative}
 .copy{user-select:all;cursor:copy;text-decoration:underline dotted;text-underline-offset:3px}
 .copied::after{content:" copied";color:var(--good)}
-code{overflow-wrap:anywhere;font:.92em ui-monospace,"DejaVu Sans Mono",monospace}
+code{display:inline-block;overflow-wrap:anywhere;font:.92em ui-monospace,"DejaVu Sans Mono",monospace}
 .definitions{position:absolute}
 .legend{list-style:none;margin:.4rem 0;padding:0;display:flex;flex-wrap:wrap;gap:.25rem 1.2rem;font-size:.87rem}
 .legend li{display:flex;align-items:center;gap:.45rem}

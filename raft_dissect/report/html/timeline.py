@@ -185,8 +185,8 @@ class Timeline:
         top = list(self._cluster())
         middle = [self._lane(server, lane) for server, lane in self._lanes.items()]
         bottom = self._capture() if self._diagnostics else None
-        yield time_axis(self._x, self._context, _AXIS, self._y - _AXIS)
         yield self._leaderless()
+        yield time_axis(self._x, self._context, _AXIS, self._y - _AXIS)
         yield from top
         yield self._links()  # behind all marks
         yield from middle
@@ -306,7 +306,7 @@ class Timeline:
             yield element(
                 "text",
                 element("tspan", shown, class_="server"),
-                element("tspan", rest, class_="minor"),
+                element("tspan", rest, dx=4, class_="minor"),
                 x=self._x.left,
                 y=band - 22,
             )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.report.formatters import refusals
+from raft_dissect.report.sections import NOTABLE_SECONDS
 from raft_dissect.report.text.terminal import room, wrapped
 from raft_dissect.report.words import LEADER_UNKNOWN
 from raft_dissect.util.units import counted, duration
@@ -20,8 +21,6 @@ if TYPE_CHECKING:
 
     Rows = list[tuple[str, ...]]
 
-_NOTABLE = 0.1
-"""The shortest leaderless period that is listed, in seconds. Even a leadership transfer causes a brief gap."""
 _SPARKS = 20
 """Maximum width of a sparkline."""
 _MAX_WRITTEN = 10
@@ -65,7 +64,7 @@ def _more(hidden: int) -> list[str]:
 
 
 def _long_leaderless(facts: ClusterFacts) -> ClusterFacts:
-    return facts._replace(leaderless=tuple(period for period in facts.leaderless if period.seconds >= _NOTABLE))
+    return facts._replace(leaderless=tuple(period for period in facts.leaderless if period.seconds >= NOTABLE_SECONDS))
 
 
 def _other_rejections(facts: ClusterFacts) -> ClusterFacts:
@@ -166,7 +165,7 @@ def _unseen_leaders(lines: list[str], facts: ClusterFacts, page: Page) -> list[s
 
 
 def _unknown_leaders(lines: list[str], facts: ClusterFacts, page: Page) -> list[str]:
-    notable = [unknown for unknown in facts.leader_unknown if unknown.seconds >= _NOTABLE]
+    notable = [unknown for unknown in facts.leader_unknown if unknown.seconds >= NOTABLE_SECONDS]
     notes = [
         f"from {page.time(unknown.first)} for {duration(unknown.seconds)}: {LEADER_UNKNOWN[unknown.cause]}"
         for unknown in notable[:_MAX_LINES]
