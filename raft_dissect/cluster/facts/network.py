@@ -115,6 +115,10 @@ class Unreached(NamedTuple):
     """Whether the receiver had already advertised a different listening address."""
     previous: Place | None = None
     """The latest reported attempt before `last`; None if there was none."""
+    captured: int = 0
+    """The attempts that packets show."""
+    traced: int = 0
+    """The attempts that a traced process shows. Packets can show the same ones, so `times` is the larger count."""
 
 
 class Rebinding(NamedTuple):

@@ -77,7 +77,7 @@ class Reachability:
         if event.peer is not None and event.error is not None and event.hosts:
             kind, place, address = _OF_ERRORS[event.error], event.place, str(event.peer)
             failed = Unreached("", "", kind, address, 1, place, place, None, kind == "refused", None, None, None, None)
-            self._add((event.hosts[0], *event.peer), failed)
+            self._add((event.hosts[0], *event.peer), failed._replace(traced=1))
 
     def _loses_all(self, source: str, host: str) -> None:
         """Record that even bare ACKs from `source` to `host` are lost, which rules out an MTU problem."""
@@ -121,13 +121,14 @@ class Reachability:
             new = new._replace(elsewhere=True)
         is_over = old is None or old.ended is not None or old.elsewhere != new.elsewhere
         if old is None or is_over or new.place.time_ns - old.last.time_ns > _TOGETHER_NS:
-            kept.append(new)
+            kept.append(new._replace(captured=new.times - new.traced))
             del kept[:-MAX_TIMES]
         else:
-            times = old.times + new.times - before
+            captured, traced = old.captured + (0 if new.traced else new.times - before), old.traced + new.traced
+            new = new._replace(times=max(captured, traced), captured=captured, traced=traced)
             size = old.size if old.size == 0 else new.size
             # An abandoned attempt is reported late, after newer ones.
-            joined = new._replace(times=times, place=min(old.place, new.place), last=max(old.last, new.last))
+            joined = new._replace(place=min(old.place, new.place), last=max(old.last, new.last))
             previous = old.last if old.last < new.last else old.previous
             joined = joined._replace(alive=old.alive or new.alive, heard=old.heard, size=size, previous=previous)
             kept[kept.index(old)] = joined

@@ -190,7 +190,12 @@ class Servers:
     def facts(self, since_ns: int | None = None) -> tuple[ServerFact, ...]:
         """Return the facts of all servers; with `since_ns`, they include only the recent restarts."""
         restarts = self.restarts.places(since_ns)
-        return tuple(server.fact(restarts.get(server, ())) for server in self.all())
+        servers = self.all()
+        facts = tuple(server.fact(restarts.get(server, ())) for server in servers)
+        if all(server.handshake != "dqlite" for server in servers):
+            return facts
+        # Plain C-Raft cannot talk to dqlite, so one handshake also settles the servers that connected earlier.
+        return tuple(fact._replace(family="dqlite") if fact.family == "canonical" else fact for fact in facts)
 
     def forget(self, before_ns: int, open_streams: Collection[int]) -> None:
         """Drop the restarts before `before_ns`, and the cached senders and receivers of closed streams."""

@@ -1,0 +1,71 @@
+"""The tables of the long report agree with each other on real captures, are in time order, and have no empty column."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect import analyze
+from raft_dissect.report.html.context import NOTHING, Context
+from raft_dissect.report.html.tables import Tables
+from raft_dissect.report.names import names_in
+from raft_dissect.report.text.as_text import report_text
+from raft_dissect.report.text.terminal import Style
+from raft_dissect.report.times import Clock
+from tests.support.effort import thorough
+from tests.support.paths import TEST_DATA
+
+if TYPE_CHECKING:
+    from raft_dissect.report import Report
+
+SAMPLE = (
+    "situations/lxd-leader-killed.pcapng.xz",  # a catch-up shows old configurations late
+    "situations/tls-two-of-three-down.pcap",
+    "situations/crash-loop.pcap",  # only the restarted server has a handshake
+    "reported/listener-gone.inside.pcapng.xz",  # packets and the process show the same refusals
+    "drills/0067-go-tls-3-kill-leader/at3.process.whole.pcapng.gz",  # no TCP to report on
+)
+CAPTURES = [
+    pytest.param(name, marks=[] if name in SAMPLE else [thorough])
+    for folder in ("situations", "reported", "outages", "drills")
+    for name in sorted(str(path.relative_to(TEST_DATA)) for path in (TEST_DATA / folder).rglob("*.pcap*"))
+]
+TIME = re.compile(r"\d\d:\d\d:\d\d\.\d{3}")
+
+
+@pytest.fixture(scope="module", params=CAPTURES)
+def report(request: pytest.FixtureRequest) -> Report:
+    return analyze(TEST_DATA / request.param)
+
+
+def test_the_rows_of_events_are_in_time_order(report: Report) -> None:
+    for paragraph in "\n".join(report_text(report, Clock(), Style())).split("\n\n"):
+        title, *lines = paragraph.splitlines()
+        if lines and {"time", "from"} & set(lines[0].split()[:3]):
+            rows = (line for line in lines if not line.startswith("    ") or title == "Leaders")
+            times = [found[0] for row in rows if "responses from" not in row and (found := TIME.search(row))]
+            assert times == sorted(times), title
+
+
+def test_no_column_is_empty(report: Report) -> None:
+    for facts in report.all_clusters:
+        for part in Tables(facts, Context(Clock(), (), names_in([facts]))).sections():
+            rows = [["".join(cell.itertext()) for cell in row] for row in part.content[0].iter("tr")]
+            assert [title for title, *cells in zip(*rows, strict=True) if set(cells) <= {NOTHING, ""}] == []
+
+
+def test_a_link_has_one_number_of_refusals(report: Report) -> None:
+    for facts in report.clusters:
+        failures: Counter[object] = Counter()
+        for failure in facts.unreached:
+            failures[failure.sender, failure.receiver] += failure.times * (failure.kind == "refused")
+        for path in facts.paths:
+            assert path.refused in (0, failures[path.sender, path.receiver])
+
+
+def test_servers_of_one_binary_have_one_family(report: Report) -> None:
+    for facts in report.clusters:
+        assert len({server.family for server in facts.servers} - {"unknown"}) <= 1
