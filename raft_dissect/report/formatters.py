@@ -52,6 +52,16 @@ def latest_role(fact: ServerFact, writer: Writer, facts: ClusterFacts) -> str:
     return str(fact.roles[-1])
 
 
+def families(facts: ClusterFacts) -> list[str]:
+    """Return the Raft implementations that the servers' wire formats prove."""
+    return sorted({server.family for server in facts.servers} - {"unknown"})
+
+
+def family_if_mixed(fact: ServerFact, writer: Writer, facts: ClusterFacts) -> str:
+    """Format a server's family if the cluster has several. A single one is stated below the table."""
+    return fact.family if len(families(facts)) > 1 else writer.nothing
+
+
 def seen_period(fact: ServerFact, page: Page, _: object) -> str:
     return f"{page.time(fact.first_seen)} - {page.time(fact.last_seen)}" if fact.first_seen else "never"
 
@@ -116,6 +126,17 @@ def target_address(fact: Unreached, page: Page, _: object) -> str:
     """Return the address of a failed delivery; only its `:port` if the receiver is shown by the same host."""
     host, port = split(fact.address)
     return f":{port}" if host == page.server(fact.receiver) != fact.address else fact.address
+
+
+def failed_attempts(kind: str) -> Cell:
+    """Format the total of a link's delivery failures of one kind, which also include those of a traced process."""
+
+    def cell(fact: PathFact, writer: Writer, facts: ClusterFacts) -> str:
+        link = fact.sender, fact.receiver, kind
+        times = sum(lost.times for lost in facts.unreached if (lost.sender, lost.receiver, lost.kind) == link)
+        return f"{times:,}" if times else writer.nothing
+
+    return cell
 
 
 def retransmissions(fact: PathFact, writer: Writer, _: object) -> str:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from itertools import takewhile
 from typing import TYPE_CHECKING
 
 import pytest
 
 from raft_dissect import analyze
 from raft_dissect.report.html.context import NOTHING, Context
+from raft_dissect.report.html.lanes import finding_stretches
 from raft_dissect.report.html.tables import Tables
 from raft_dissect.report.names import names_in
 from raft_dissect.report.text.as_text import report_text
@@ -24,7 +26,8 @@ if TYPE_CHECKING:
 SAMPLE = (
     "situations/lxd-leader-killed.pcapng.xz",  # a catch-up shows old configurations late
     "situations/tls-two-of-three-down.pcap",
-    "situations/crash-loop.pcap",  # only the restarted server has a handshake
+    "situations/cable-pulled.pcap",  # not every server has a handshake
+    "situations/hung-follower.pcap",  # it hangs before a packet proves it
     "reported/listener-gone.inside.pcapng.xz",  # packets and the process show the same refusals
     "drills/0067-go-tls-3-kill-leader/at3.process.whole.pcapng.gz",  # no TCP to report on
 )
@@ -44,9 +47,9 @@ def report(request: pytest.FixtureRequest) -> Report:
 def test_the_rows_of_events_are_in_time_order(report: Report) -> None:
     for paragraph in "\n".join(report_text(report, Clock(), Style())).split("\n\n"):
         title, *lines = paragraph.splitlines()
-        if lines and {"time", "from"} & set(lines[0].split()[:3]):
-            rows = (line for line in lines if not line.startswith("    ") or title == "Leaders")
-            times = [found[0] for row in rows if "responses from" not in row and (found := TIME.search(row))]
+        if title != "Findings" and lines and {"time", "from"} & set(lines[0].split()[:3]):
+            rows = takewhile(lambda line: not line.endswith(":"), lines)  # a second list follows a colon
+            times = [found[0] for row in rows if (found := TIME.search(row))]
             assert times == sorted(times), title
 
 
@@ -69,3 +72,13 @@ def test_a_link_has_one_number_of_refusals(report: Report) -> None:
 def test_servers_of_one_binary_have_one_family(report: Report) -> None:
     for facts in report.clusters:
         assert len({server.family for server in facts.servers} - {"unknown"}) <= 1
+
+
+def test_the_bar_of_a_missing_server_lasts_as_long_as_its_text_says(report: Report) -> None:
+    context = Context(Clock(), (), names_in(report.all_clusters))
+    for finding in report.root_causes:
+        facts = report.all_clusters[finding.cluster]
+        if finding.evidence in [(absence.place,) for absence in facts.absences]:
+            for bar in finding_stretches([finding], facts, context, report.capture.last_ns or 0)[:1]:
+                for stated in re.findall(r"for ([\d.]+) s", bar.text):
+                    assert bar.seconds == pytest.approx(float(stated), rel=0.02, abs=0.15)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from raft_dissect.cluster.facts import AddressChange, ClusterFacts
 from raft_dissect.report import Report
 from raft_dissect.report.html.context import NOTHING, Context
@@ -59,6 +61,16 @@ def test_a_server_that_moved_is_shown_with_both_addresses() -> None:
     assert text("Address changes", facts)[1:] == ["3", "10.0.0.3:9001", "db3:9001", "9", "40"]
     assert page(facts)["addresses"][1][1:5] == ["3", "10.0.0.3:9001", "db3:9001", "9"]
     assert "addresses" not in page()
+
+
+def test_a_family_is_stated_once_unless_the_servers_differ() -> None:
+    def words(*families: Any) -> list[str]:
+        servers = tuple(FACTS.servers[0]._replace(name=n, family=name, releases="") for n, name in enumerate(families))
+        lines = report_text(Report(made.CAPTURE, (FACTS._replace(servers=servers),)), Clock(), Style())
+        return [word for word in " ".join(lines).split() if word in families]
+
+    assert words("cowsql", "unknown", "cowsql") == ["cowsql"]
+    assert words("cowsql", "unknown", "canonical") == ["cowsql", "unknown", "canonical"]
 
 
 def test_servers_are_removed_only_by_a_configuration() -> None:

@@ -10,7 +10,15 @@ import subprocess
 
 import pytest
 
-from raft_dissect.cluster.facts import Absence, ClusterFacts, Leaderless, Leadership, LeaderUnknown, Rejection
+from raft_dissect.cluster.facts import (
+    Absence,
+    ClusterFacts,
+    Leaderless,
+    Leadership,
+    LeaderUnknown,
+    Rejection,
+    Unreached,
+)
 from raft_dissect.diagnosis.findings import SEVERITIES, Effect, Finding
 from raft_dissect.diagnosis.words import servers
 from raft_dissect.report import CaptureFacts, Report
@@ -422,7 +430,8 @@ def test_catch_ups_and_truncations_are_listed() -> None:
 
 def test_of_many_paths_only_those_with_errors_are_shown() -> None:
     calm = PATH._replace(refused=0, resets=0, retransmissions=0)
-    few = section(text(NOTHING._replace(paths=(PATH, calm))), "TCP connections")
+    failures = (Unreached(PATH.sender, PATH.receiver, "refused", "", 1, *[PATH.place] * 2, None, True, *[None] * 4),)
+    few = section(text(NOTHING._replace(paths=(PATH, calm), unreached=failures)), "TCP connections")
     assert sum(" > " in line for line in few) == 2
     assert words(few[1])[3:] == ["3", "1", "2", "10", "(5%)", "400", "us", "9", "ms", "7"]
     many = section(text(NOTHING._replace(paths=(PATH, *[calm] * 9))), "TCP connections")

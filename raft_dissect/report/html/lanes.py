@@ -7,6 +7,7 @@ from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
+from raft_dissect.diagnosis.missing import seconds_of
 from raft_dissect.diagnosis.words import capital
 from raft_dissect.events.kinds import Restart
 from raft_dissect.report.findings import is_open, open_effects
@@ -304,24 +305,34 @@ def _add_faults(made: Mapping[ServerName, Lane], facts: ClusterFacts, context: C
         made[fault.sender].faults.append(Stretch(fault.place.time_ns, until_ns, text, fault.place))
 
 
-def finding_stretches(findings: Sequence[Finding], context: Context, last_ns: int) -> list[Stretch]:
-    """Return a stretch for each warning or problem that has evidence, from its first packet until it ended.
+def finding_stretches(
+    findings: Sequence[Finding], facts: ClusterFacts, context: Context, last_ns: int
+) -> list[Stretch]:
+    """Return a stretch for each warning or problem that has evidence.
 
     An effect that outlasts its cause gets a stretch of its own.
     """
+
+    def stretch(part: Finding | Effect, first_ns: int, until_ns: int) -> Stretch:
+        text = capital(context.named(part.summary or part.text))
+        return Stretch(first_ns, max(until_ns, first_ns), text, min(part.evidence), severity=part.severity)
+
     found = []
     for finding in findings:
         if finding.evidence and finding.severity != "note":
-            until_ns = last_ns if is_open(finding) else (finding.ended or max(finding.evidence)).time_ns
-            found.append(_finding_stretch(finding, until_ns, context))
-            found += (_finding_stretch(effect, last_ns, context) for effect in open_effects(finding) if effect.evidence)
+            first_ns, until_ns = _period(finding, facts)
+            found.append(stretch(finding, first_ns, last_ns if is_open(finding) else until_ns))
+            effects = (effect for effect in open_effects(finding) if effect.evidence)
+            found += (stretch(effect, min(effect.evidence).time_ns, last_ns) for effect in effects)
     return found
 
 
-def _finding_stretch(finding: Finding | Effect, until_ns: int, context: Context) -> Stretch:
-    first = min(finding.evidence)
-    text = capital(context.named(finding.summary or finding.text))
-    return Stretch(first.time_ns, max(until_ns, first.time_ns), text, first, severity=finding.severity)
+def _period(finding: Finding, facts: ClusterFacts) -> Interval:
+    """Return when a finding began and ended. A server's absence begins before the packet that proves it."""
+    for absence in facts.absences:
+        if ((absence.server,), (absence.place,)) == (finding.servers[:1], finding.evidence):
+            return absence.begun.time_ns, absence.begun.time_ns + round(seconds_of(facts, absence) * 1e9)
+    return min(finding.evidence).time_ns, (finding.ended or max(finding.evidence)).time_ns
 
 
 def links(facts: ClusterFacts, context: Context) -> list[Link]:

@@ -224,7 +224,7 @@ class _Page:
         history = History(
             facts,
             lanes(facts, presence, context, last),
-            finding_stretches(findings, context, last),
+            finding_stretches(findings, facts, context, last),
             diagnostics,
         )
         caption = (

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.report.formatters import families
 from raft_dissect.report.html.context import NOTHING
 from raft_dissect.report.html.markup import append, element
 from raft_dissect.report.sections import ESTIMATED, SECTIONS, TOPICS
@@ -111,6 +112,8 @@ class Tables:
             ]
 
     def _releases(self) -> Iterator[list[Child]]:
+        if len(known := families(self._facts)) == 1:
+            yield [f"Family: {known[0]}."]
         for releases, servers in self._facts.releases.items():
             names = [self._context.server(server) for server in servers]
             yield [

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from raft_dissect.report.formatters import refusals
+from raft_dissect.report.formatters import families, refusals
 from raft_dissect.report.sections import NOTABLE_SECONDS
 from raft_dissect.report.text.terminal import room, wrapped
 from raft_dissect.report.words import LEADER_UNKNOWN
@@ -146,6 +146,8 @@ def _about_servers(lines: list[str], facts: ClusterFacts, page: Page) -> list[st
         if server.restarts:
             when = ", ".join(f"{page.time(place)} (frame {page.frame(place)})" for place in server.restarts)
             lines += page.note(f"server {short} restarted at {when}", "  ")
+    if len(known := families(facts)) == 1:
+        lines.append(f"  family: {known[0]}")
     for text, names in facts.releases.items():
         start = f"wire format of server{'s' * (len(names) > 1)} {page.servers(names)}: "
         first, *others = text.split(", ")
