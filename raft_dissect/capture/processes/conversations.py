@@ -35,6 +35,8 @@ _CLIENT_REQUESTS = 4
 """A stream is classified as a dqlite client after this many calls that each hold one whole client message."""
 _IDENTIFY_NS = 30_000_000_000
 """How long to wait for a stream that predates the capture to look like Raft; it may be inside a large message."""
+_BULK_READ = 32768
+"""The buffer size of Go's `io.Copy`, which a read fills only if more data is waiting."""
 _MAX_HELD = 4 << 20
 """Maximum bytes buffered per UNIX socket until its TCP connection is known."""
 _MAX_HELD_TOTAL = 16 << 20
@@ -302,7 +304,11 @@ class Conversations:
             process.threads[event.thread] = _Read(event, now)
             return
         before = process.threads.get(event.thread)
-        if before is None or not before.is_forwarded(event, now):
+        if before is None:
+            return
+        if isinstance(now, _TcpSocket) and isinstance(before.socket, _UnixSocket) and self._is_bulk(before.socket, now):
+            before.socket.kind = "raft"
+        elif not before.is_forwarded(event, now):
             return
         if isinstance(now, _UnixSocket) and isinstance(before.socket, _TcpSocket):
             unix, tcp = now, before.socket
@@ -314,6 +320,18 @@ class Conversations:
             unix.tcp = tcp
             # After a read was forwarded in several writes, the TCP socket's count is past the start of that read.
             self._release(process, unix, is_placed=now is unix or before.writes == 1)
+
+    def _is_bulk(self, unix: _UnixSocket, tcp: _TcpSocket) -> bool:
+        """Whether a process forwards a long Raft message that began before the tracing, such as a snapshot.
+
+        No header identifies it, and partial writes hide the record sizes. But only Raft sends that much from the
+        connecting side without a response. If the real packets are captured too, they show the transfer.
+        """
+        if unix.kind is not None or unix.is_new or tcp.connect_ns or self._packets.needs_wire_offsets:
+            return False
+        is_outgoing = tcp.local is not None and tcp.remote is not None and tcp.local[1] > tcp.remote[1]
+        is_large = bool(unix.held) and all(held.kind == Kind.READ and held.whole >= _BULK_READ for held in unix.held)
+        return is_outgoing and is_large and not tcp.transferred[Kind.READ]
 
     def _belong_together(self, process: _Process, unix: _UnixSocket, tcp: _TcpSocket) -> bool:
         """Whether two sockets belong to one conversation.

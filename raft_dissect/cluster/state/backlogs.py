@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, Lag, ReplicationFact, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.observed.observations import ObservedConnection
     from raft_dissect.values import Place
 
 _FAR_BEHIND = 1000
@@ -52,22 +53,38 @@ def _transfers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Backlog]:
     if facts.current_leader is None:
         return
     leader, end_ns = facts.current_leader.leader, evidence.end.time_ns
-    recently_ns = end_ns - facts.timing.following_ns
     for receiver, route in ((to, route) for name, to, route in evidence.contacts if name == leader):
         responded = evidence.raft_from(receiver, leader).last_until(end_ns)
         if responded is not None and end_ns - responded.time_ns < _IN_TRANSIT_NS:
             continue
-        for connection in (found for found in route.open if found.end is None and found.sent.last_ns >= recently_ns):
-            run = connection.saturation
-            if run is not None and run.last_ns >= recently_ns:
-                backlog = Backlog(receiver, leader, "transfer", run.first, bytes=run.bytes)
-            elif responded is not None and not facts.estimated and evidence.is_bulk(leader, receiver):
-                backlog = Backlog(receiver, leader, "transfer", responded)
-            else:
-                continue
-            since_ns = backlog.place.time_ns
-            if end_ns - since_ns >= _IN_TRANSIT_NS and connection.served.last_ns < since_ns + thresholds.TOGETHER_NS:
+        for connection in route.open:
+            backlog = _long_message(facts, evidence, leader, receiver, connection)
+            since_ns = end_ns if backlog is None else backlog.place.time_ns
+            is_unanswered = connection.served.last_ns < since_ns + thresholds.TOGETHER_NS
+            if backlog is not None and end_ns - since_ns >= _IN_TRANSIT_NS and is_unanswered:
                 yield backlog
+
+
+def _long_message(
+    facts: ClusterFacts, evidence: Evidence, leader: ServerName, receiver: ServerName, connection: ObservedConnection
+) -> Backlog | None:
+    """Return the transfer that is in progress on a connection, if there is one."""
+    end_ns, run = evidence.end.time_ns, connection.saturation
+    # A process writes to a full socket only in bursts.
+    recently_ns = end_ns - (_IN_TRANSIT_NS if connection.is_synthesized else facts.timing.following_ns)
+    if connection.end is not None or connection.sent.last_ns < recently_ns:
+        return None
+    if run is not None and run.last_ns >= recently_ns:
+        return Backlog(receiver, leader, "transfer", run.first, bytes=run.bytes)
+    if facts.estimated:
+        return None
+    if responded := evidence.raft_from(receiver, leader).last_until(end_ns):
+        return Backlog(receiver, leader, "transfer", responded) if evidence.is_bulk(leader, receiver) else None
+    # Only the payload of a message that began before the capture is neither Raft nor a request that gets a response.
+    is_unread = connection.found is not None and evidence.raft_from(leader, receiver).last_until(end_ns) is None
+    first = connection.sent.timeline().first_from(0) if is_unread and not connection.served.last_ns else None
+    is_flowing = first is not None and connection.sent.last_ns - first.time_ns >= _IN_TRANSIT_NS // 2
+    return Backlog(receiver, leader, "transfer", first) if first is not None and is_flowing else None
 
 
 def _follows_returns(backlog: Backlog, facts: ClusterFacts) -> bool:
