@@ -137,6 +137,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         is_paused=facts.process.is_paused,
         peers=tuple(map(pseudonym, facts.process.peers)),
         is_contacted=facts.process.is_contacted,
+        callers=tuple(map(pseudonym, facts.process.callers)),
         open_files=facts.process.open_files,
         max_open_files=facts.process.max_open_files,
         stalled_on=facts.process.stalled_on,
@@ -157,6 +158,8 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         is_read_only=facts.is_read_only,
         is_damaged=facts.is_damaged,
         blocking_file=facts.blocking_file and "(anonymized)",
+        log_idle_seconds=facts.log_idle_seconds,
+        records=tuple(node._replace(address=pseudonym(node.address)) for node in facts.records),
         probes=facts.probes and tuple(map(probe, facts.probes)),
     )
 

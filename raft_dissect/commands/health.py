@@ -251,14 +251,14 @@ def _open(
 
     detected, stopped = local or (None, None)
     if not (detected or stopped or options.probe):
-        capture = stack.enter_context(open_source(options, None))
+        capture = stack.enter_context(open_source(options, None, clients=True))
         return with_inspection(capture, members, inspect_once(options, None, members))[0]
     supplied = members.members if members and options.members else None
     is_limited = options.probe and not (options.seconds or options.wait)
     target = Target(detected and detected.server, stopped, supplied, _DISK_SECONDS if is_limited else 0)
     watch = stack.enter_context(HostWatch(target, options.user, probes=options.probe))  # before any thread starts
     is_idle = local is None or stopped is not None
-    capture = stack.enter_context(IdleCapture() if is_idle else open_source(options, detected))
+    capture = stack.enter_context(IdleCapture() if is_idle else open_source(options, detected, clients=True))
     patience = _probing_seconds(begun) if is_limited else None
     facts = watch.wait(patience if is_idle else 0)
     return InspectedCapture(capture, facts, lambda: watch.wait(0))

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 
 Subject = Literal[
-    "server", "absence", "link", "catch_up", "latency", "writes", "upgrade", "peers", "certificate", "outsider"
+    "server", "absence", "link", "catch_up", "latency", "writes", "upgrade", "peers", "api", "certificate", "outsider"
 ]
 """What a kind of finding is about.
 
@@ -51,6 +51,7 @@ Subject = Literal[
 - `catch_up`: a follower that may not catch up by itself.
 - `latency`: a delay of every write. `writes`: writes that fail or do not complete.
 - `upgrade`: the versions of all members. `peers`: several servers that the observer cannot reach.
+- `api`: the daemon of its first server, as the cluster's own records describe it.
 - `certificate`: a certificate, which does not explain why a server is missing.
 - `outsider`: a server that may not be a member, so that its fault need not be one of the cluster.
 """
@@ -560,6 +561,13 @@ KINDS: dict[str, Kind] = {
         topics=("upgrades",),
         subject="upgrade",
         headline="an upgrade is incomplete",
+    ),
+    "member_offline": Kind(
+        "a member of LXD or Incus misses the leader's API heartbeats",
+        upgrades.offline_members,
+        tracks_end=True,
+        topics=("logs", "clocks"),
+        subject="api",
     ),
     "peers_down": Kind(
         "a server cannot reach its peers, and the fault may be its own",

@@ -53,8 +53,8 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
 
 def remarks(health: Health, findings: Sequence[Finding]) -> tuple[str, ...]:
     """Return the faults of stand-bys and spares that a host or a probe shows. They do not degrade the cluster."""
-    direct = (finding for finding in findings if KINDS[finding.kind].is_direct and _is_remark(finding, health))
-    return tuple(Step(finding.summary, finding.action).text for finding in direct)
+    shown = (finding for finding in findings if KINDS[finding.kind].is_direct or KINDS[finding.kind].subject == "api")
+    return tuple(Step(finding.summary, finding.action).text for finding in shown if _is_remark(finding, health))
 
 
 def _direct(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Finding]:
@@ -91,7 +91,7 @@ def _inferred_steps(facts: ClusterFacts, health: Health, findings: Sequence[Find
             return (Step("", bring_back(members)),)
         return tuple(Step(KINDS[finding.kind].headline, finding.action) for finding in lasting[:1])
     if any(KINDS[finding.kind].subject == "peers" for finding in lasting):
-        return (Step("", lasting[0].action),) if facts.link_faults else ()
+        return (Step(lasting[0].summary if health.leader else "", lasting[0].action),) if facts.link_faults else ()
     steps = [*_faults(facts, members, lasting, findings), *(_slow_writes(findings) if health.leader else ())]
     return tuple(dict.fromkeys(steps))
 

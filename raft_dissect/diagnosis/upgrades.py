@@ -1,17 +1,19 @@
-"""Findings about LXD or Incus members that are waiting for the other members to be upgraded.
+"""Findings about LXD or Incus members that wait for an upgrade of the others, or miss their heartbeats.
 
 At startup, a member stores its schema version and its number of API extensions in the `nodes` table. It serves no
-requests while another member has lower values. The leader reads that table for each of its heartbeats, every 10 s.
+requests while another member has lower values. The leader reads that table for each round of its heartbeats, every
+10 s, and then stores which members have responded.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
-from raft_dissect.diagnosis.words import servers
+from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.observed.client_activity import QUIET_NS
-from raft_dissect.util.units import counted
+from raft_dissect.util.units import counted, duration
+from raft_dissect.values.host import HEARTBEAT_ROUND_SECONDS, JOINING, NodeRecord
 from raft_dissect.wire.errors import MalformedError
 
 if TYPE_CHECKING:
@@ -19,25 +21,16 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.values import Place
 
 _HEAD, _ROWS = 8, 7
-_JOINING = 1
-"""The state of a member that has not joined yet, whose version does not count."""
-
-
-class _Member(NamedTuple):
-    address: str | None
-    schema: int
-    extensions: int
 
 
 def pending_upgrades(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Report members whose versions differ in the latest query result from `nodes`. Row values are never shown."""
-    responses = sorted(response for _, clients in evidence.clients for response in clients.member_rows)
-    lists = ((place, _members(response)) for place, response in reversed(responses) if place <= evidence.end)
-    place, members = next(((place, members) for place, members in lists if len(members) > 1), (None, []))
-    newest = max((member[1:] for member in members), default=None)
-    behind = [member for member in members if member[1:] != newest]
+    """Report members whose versions differ in the latest rows of `nodes`. Row values are never shown."""
+    place, members = _stored(facts) or _queried(evidence) or (None, ())
+    newest = max((member.version for member in members), default=None)
+    behind = [member for member in members if member.version != newest]
     if place is None or newest is None or not behind:
         return
     upgraded = [member for member in members if member not in behind]
@@ -56,13 +49,50 @@ def pending_upgrades(facts: ClusterFacts, evidence: Evidence) -> Iterator[Findin
             f"follow `raft-dissect explain upgrades` to upgrade {old}",
             "Make a backup first, and restart one member at a time, so that the others keep a quorum.",
         ),
-        servers=(*old_names, *new_names) or tuple(server.name for server in facts.servers[:1]),
+        servers=(*old_names, *new_names) or tuple(each.name for each in facts.servers[:1]),
         evidence=(place,),
-        ended=place if evidence.end.time_ns - place.time_ns > 4 * QUIET_NS else None,
+        ended=place if not _stored(facts) and evidence.end.time_ns - place.time_ns > 4 * QUIET_NS else None,
     )
 
 
-def _members(response: bytes) -> list[_Member]:
+def offline_members(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report members that miss the leader's heartbeats, unless the traffic or a probe shows why."""
+    place, records = _stored(facts) or (None, ())
+    names = {member.address: name for name, member in facts.listed}
+    explained = facts.still_missing | {
+        name for view in facts.hosts for name, probe in view.probes if probe.outcome != "responded"
+    }
+    for record in records:
+        name = names.get(record.address)
+        if record.offline_seconds and place is not None and name is not None and name not in explained:
+            yield Finding.of(
+                severity="warning",
+                kind="member_offline",
+                description=Description(
+                    f"{server(name)} is marked offline",
+                    f"it has not responded to the leader's API heartbeats for {duration(record.offline_seconds)}",
+                    "The other members forward no requests to it.",
+                ),
+                advice=Advice("run `health` there, and check its daemon's log and its clock"),
+                servers=(name,),
+                evidence=(place,),
+            )
+
+
+def _stored(facts: ClusterFacts) -> tuple[Place, Sequence[NodeRecord]] | None:
+    """Return the rows in the log of an inspected host, if they are current."""
+    views = (view for view in facts.hosts if (view.facts.log_idle_seconds or 0) <= HEARTBEAT_ROUND_SECONDS)
+    return next(((view.first, view.facts.records) for view in views if view.facts.records), None)
+
+
+def _queried(evidence: Evidence) -> tuple[Place, Sequence[NodeRecord]] | None:
+    """Return the latest rows that a server sent to a client."""
+    responses = sorted(response for _, clients in evidence.clients for response in clients.member_rows)
+    lists = ((place, _members(response)) for place, response in reversed(responses) if place <= evidence.end)
+    return next(((place, members) for place, members in lists if len(members) > 1), None)
+
+
+def _members(response: bytes) -> list[NodeRecord]:
     """Return the rows of a response, or no rows if the response did not fit into one segment."""
     from raft_dissect.wire.client_codec import decode_response  # imported lazily: start-up time
 
@@ -74,15 +104,19 @@ def _members(response: bytes) -> list[_Member]:
     for values in fields["rows"]:
         row = {column: value.value for column, value in zip(fields["columns"], values, strict=True)}
         address, schema, extensions = row.get("address"), row.get("schema"), row.get("api_extensions")
-        if isinstance(schema, int) and isinstance(extensions, int) and row.get("state", row.get("pending")) != _JOINING:
-            found.append(_Member(address if isinstance(address, str) else None, schema, extensions))
+        if isinstance(schema, int) and isinstance(extensions, int) and row.get("state", row.get("pending")) != JOINING:
+            found.append(NodeRecord(address if isinstance(address, str) else "", schema, extensions))
     return found
 
 
-def _described(facts: ClusterFacts, evidence: Evidence, members: Sequence[_Member]) -> tuple[str, list[ServerName]]:
+def _described(facts: ClusterFacts, evidence: Evidence, members: Sequence[NodeRecord]) -> tuple[str, list[ServerName]]:
     """Name the members that appear as servers in the capture, and give only a count of the others."""
-    known = {server.name for server in facts.servers} | {absence.server for absence in facts.absences}
-    names = [name for member in members if member.address and (name := evidence.directory.at(member.address)) in known]
+    known = {each.name for each in facts.servers} | {absence.server for absence in facts.absences}
+    listed = {member.address: name for name, member in facts.listed}
+    found = (
+        listed.get(member.address) or evidence.directory.at(member.address) for member in members if member.address
+    )
+    names = [name for name in found if name is not None and name in known]
     others = len(members) - len(names)
     if not names:
         return counted(others, "member"), names

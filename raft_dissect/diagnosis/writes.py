@@ -86,7 +86,9 @@ def _held_lock(
         f"for {'at least ' * (holder is None)}{duration(seconds_between(since, end if is_ongoing else latest.place))}"
     )
     who, advice = (
-        _unseen_holder(evidence, name, run) if holder is None else _seen_holder(holder, latest, is_ongoing=is_ongoing)
+        _unseen_holder(facts, evidence, name, run)
+        if holder is None
+        else _seen_holder(holder, latest, is_ongoing=is_ongoing)
     )
     return Finding.of(
         severity="problem" if is_ongoing else "warning",
@@ -115,9 +117,9 @@ def _end_holder(client: str) -> Advice:
     )
 
 
-def _unseen_holder(evidence: Evidence, name: ServerName, run: FailureRun) -> tuple[str, Advice]:
+def _unseen_holder(facts: ClusterFacts, evidence: Evidence, name: ServerName, run: FailureRun) -> tuple[str, Advice]:
     """Describe the likely holder of a lock taken before the capture: a connection that has been idle since."""
-    idle = [str(client) for client in evidence.idle_clients(name, run.latest.place)]
+    idle = _idle_clients(facts, evidence, name, run.latest.place)
     if len(idle) == 1:
         who = f"The likely holder is client {idle[0]}, which has been connected and idle since before the capture."
         return who, _end_holder(idle[0])
@@ -129,6 +131,14 @@ def _unseen_holder(evidence: Evidence, name: ServerName, run: FailureRun) -> tup
         return "The capture does not show the holder.", advice
     candidates = first_few(idle)
     return f"The holder is likely among the clients that have been idle since before the capture: {candidates}.", advice
+
+
+def _idle_clients(facts: ClusterFacts, evidence: Evidence, name: ServerName, until: Place) -> list[str]:
+    """Return the clients that have sent nothing. Packets show only those with keepalives, and the host shows all."""
+    processes = (view.facts.process for view in facts.hosts if view.server == name)
+    seen = {str(connection.client) for route in evidence.routes(name) for connection in route.open}
+    unseen = {caller for process in processes if process is not None for caller in process.callers} - seen
+    return sorted({*map(str, evidence.idle_clients(name, until)), *unseen})
 
 
 def _queued_writers(

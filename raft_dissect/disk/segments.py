@@ -11,13 +11,14 @@ import re
 import struct
 import zlib
 from array import array
+from collections import deque
 from typing import IO, NamedTuple
 
 from raft_dissect.values import Member
 from raft_dissect.wire.client_table import ROLES as MEMBER_ROLES
 from raft_dissect.wire.configuration import decode_configuration
 from raft_dissect.wire.errors import MalformedError
-from raft_dissect.wire.table import CHANGE, ENTRY_TYPES, ROLES
+from raft_dissect.wire.table import CHANGE, COMMAND, ENTRY_TYPES, ROLES
 
 NAME = re.compile(r"(\d{1,16})-(\d{1,16})|open-(\d{1,20})", re.ASCII)
 """A closed segment is named after its first and last index. An open one has only a counter."""
@@ -139,6 +140,17 @@ def read_segment(name: str, file: IO[bytes], size: int, *, verifies: bool = True
     return segment
 
 
+def last_commands(file: IO[bytes], size: int, count: int) -> list[bytes]:
+    """Return the data of the last `count` commands in a segment of `size` bytes, newest first, without verifying it.
+
+    Commands larger than `CHUNK_BYTES` are left out. Raises UnsupportedError and OSError.
+    """
+    parser = _Parser(Segment("", None, None), file, size, verifies=False)
+    parser.commands = deque(maxlen=count)
+    parser.parse()
+    return [os.pread(file.fileno(), length, offset) for offset, length in reversed(parser.commands)]
+
+
 class _StopError(Exception):
     """The next batch cannot be located."""
 
@@ -162,6 +174,8 @@ class _Parser:
         self._segment, self._file, self._size, self._verifies = segment, file, size, verifies
         self._offset = 0
         """The start of the current batch."""
+        self.commands: deque[tuple[int, int]] | None = None
+        """If set, receives the offset and the size of each command."""
 
     def parse(self) -> None:
         segment = self._segment
@@ -235,7 +249,7 @@ class _Parser:
         if end > self._size:
             raise self._truncated()
         if not (self._verifies or has_configuration):
-            self._file.seek(end, os.SEEK_SET)
+            self._skip(headers, end)
             segment.count += count
         elif self._entries(headers, count) != _mirrored_word(data_checksum):
             self._damaged(f"has a data checksum mismatch at byte {self._offset:,}", is_corruption=True)
@@ -244,6 +258,16 @@ class _Parser:
         if segment.damage is None:
             segment.intact = segment.count
         self._offset = end
+
+    def _skip(self, headers: bytes, end: int) -> None:
+        """Skip the data of a batch, which ends at the offset `end`."""
+        if self.commands is not None:
+            offset = self._file.tell()
+            for _, type_, size in _ENTRY.iter_unpack(headers):
+                if type_ == COMMAND and size <= CHUNK_BYTES:
+                    self.commands.append((offset, size))
+                offset += size
+        self._file.seek(end, os.SEEK_SET)
 
     def _entries(self, headers: bytes, count: int) -> int:
         """Record the entries of a batch, and return the mirrored checksum of their data."""

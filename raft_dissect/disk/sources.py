@@ -45,6 +45,8 @@ _FILE_OVERHEAD_BYTES = 1000
 _MAX_TAR_HEADER_BYTES = 1 << 20
 _MAX_TAR_PADDING_BYTES = 16 << 20
 _READ_ATTEMPTS = 3
+_TAIL_SEGMENTS = 5
+"""A server keeps up to three open segments, of which two are still blank."""
 _EXPECTED = "expected a Raft data directory (it contains metadata1), a folder above it, or a tar archive of either"
 
 
@@ -94,6 +96,26 @@ def stored_configuration(folder: str | os.PathLike[str]) -> Configuration | None
             is_complete = not any(isinstance(content, Unreadable) for content in files.values())
             return Directory(path, files).stored_log().configuration() if is_complete else None
     return None
+
+
+def log_tail(folder: str, count: int) -> tuple[list[bytes], int | None]:
+    """Return the last `count` commands in a Raft directory, newest first, and the time of the log's last write.
+
+    The time is in nanoseconds since the epoch; None if the log has no command. The server may be running, so the
+    commands can be uncommitted or incomplete. Raises OSError.
+    """
+    matches = filter(None, map(segments.NAME.fullmatch, os.listdir(folder)))
+    newest_first = sorted(matches, key=lambda match: (match[3] is not None, int(match[3] or match[1])), reverse=True)
+    commands: list[bytes] = []
+    written_ns = None
+    for match in newest_first[:_TAIL_SEGMENTS]:
+        path = os.path.join(folder, match[0])
+        status = os.lstat(path)
+        if len(commands) < count and stat.S_ISREG(status.st_mode):
+            with suppress(UnsupportedError), _opened(path, 512) as file:
+                commands += segments.last_commands(file, status.st_size, count - len(commands))
+            written_ns = written_ns or (status.st_mtime_ns if commands else None)
+    return commands, written_ns
 
 
 def read_small_files(folder: str) -> Directory:
@@ -222,13 +244,16 @@ def _read_file(folder: str, name: str, *, verifies: bool = True) -> Content:
     if not stat.S_ISREG(os.lstat(path).st_mode):
         return Unreadable("is not a regular file")
     try:
-        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
-        with open(descriptor, "rb", buffering=1 << 16 if verifies else 512) as file:
-            return _parse(name, file, os.fstat(descriptor).st_size, verifies=verifies)
+        with _opened(path, 1 << 16 if verifies else 512) as file:
+            return _parse(name, file, os.fstat(file.fileno()).st_size, verifies=verifies)
     except (PermissionError, FileNotFoundError):
         raise
     except OSError as error:
         return Unreadable(f"cannot be read ({error.strerror})")
+
+
+def _opened(path: str, buffering: int) -> IO[bytes]:
+    return open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb", buffering=buffering)
 
 
 def _read_archive(path: str, file: BufferedReader, budget: _Budget) -> list[Directory]:

@@ -20,6 +20,7 @@ from raft_dissect.disk.segments import NAME as SEGMENT_NAME
 from raft_dissect.disk.small_files import CLUSTER, JOIN, MemberFile
 from raft_dissect.disk.sources import read_directories, read_small_files, stored_configuration
 from raft_dissect.disk.startup import likely_library, newest_metadata, start
+from raft_dissect.host.lxd_records import with_lxd_records
 from raft_dissect.host.probes import ip_addresses
 from raft_dissect.util.addresses import canonical, is_place, split
 from raft_dissect.util.units import SECOND_NS
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from raft_dissect.values.host import Resource
 
 _PRESSURE_FILES: dict[Resource, str] = {"CPU": "cpu.pressure", "memory": "memory.pressure", "I/O": "io.pressure"}
+_MAX_CALLERS = 200
 _STALLED_PERCENT = 50.0
 _USABLE_STATES = ("01", "0A")
 """ESTABLISHED and LISTEN in /proc/net/tcp."""
@@ -145,6 +147,8 @@ def _stored_facts(target: Target) -> HostFacts:
     if server is not None:
         with suppress(OSError, ValueError, IndexError):  # it has just exited
             facts = facts._replace(process=_process(server.pid))
+    if folder is not None and server is not None and target.has_api and len(facts.members) > 1:
+        facts = with_lxd_records(facts, folder)
     if folder is not None and server is None:
         facts = _with_damage(facts, folder, target.disk_seconds)
     elif folder is not None and server is not None and not server.sockets:
@@ -177,11 +181,13 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
     shares_host = any(member != own and {*ip_addresses(member)} & {*hosts} for member in facts.members)
     # An unknown program may be behind a proxy, and a translated address may have another port.
     may_be_translated = bool(ports) and (server.name not in KNOWN or facts.has_address is False)
+    callers = [str(Endpoint(*ends.remote)) for ends in connections if ends.local[1] in ports]
     is_covered = any(_served(own, server)) if hosts else split(own.address)[1] in map(str, ports)
     process = facts.process._replace(
         is_listening=is_covered or may_be_translated,
         other_listeners=() if is_covered else tuple(str(Endpoint(*listener)) for listener in listeners),
         peers=tuple(member.address for member in facts.members if remote & {*map(canonical, ip_addresses(member))}),
+        callers=tuple(callers) if len(callers) <= _MAX_CALLERS else (),
         is_contacted=shares_host
         or any(ends.local[1] in ports and ends.remote[0] != ends.local[0] for ends in connections),
     )

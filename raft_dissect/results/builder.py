@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
+from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.cluster.encrypted.discovery import EncryptedClusters
 from raft_dissect.cluster.state.hosts import with_hosts
+from raft_dissect.cluster.state.writes import with_host_doubts
 from raft_dissect.content.writes import Samples
 from raft_dissect.diagnosis import diagnose
 from raft_dissect.diagnosis.causes import flattened
@@ -95,6 +97,10 @@ class ReportBuilder:
             directories = [evidence.directory for evidence in observed_by]
             kept = with_hosts(
                 (*clusters, *estimated), directories, inspections, dissection.observations, unreached, end_ns
+            )
+            kept = tuple(
+                with_host_doubts(facts, evidence) if facts and evidence else facts
+                for facts, evidence in zip_longest(kept, observed_by)
             )
             observed_by = [evidence for evidence, facts in zip(observed_by, kept, strict=False) if facts]
             clusters, estimated = tuple(filter(None, kept[: len(read)])), tuple(filter(None, kept[len(read) :]))

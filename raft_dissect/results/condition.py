@@ -22,7 +22,7 @@ from raft_dissect.util.units import counted, duration
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknownCause, ServerName
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknownCause, ServerName, WriteDoubt
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.cluster.state.quorum import Quorum
@@ -45,6 +45,8 @@ _DOUBTS = {
     "unanswered": "a request has been waiting for {}",
     "failing": "writes have been failing for {}",
     "dropped": "the capture dropped packets, and lacks an acknowledgement that has been due for {}",
+    "idle": "its log has not been written for {}, although LXD and Incus store their heartbeats every 10 s by default",
+    "no_client": "{server} has no client connection to it, while all other voters send statements",
 }
 """Maps each kind of `WriteDoubt` to its description."""
 
@@ -196,13 +198,13 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         reason, advice = _why_no_leader_is_seen(facts, findings, steps)
         steps = tuple(step._replace(fault="") if step.fault == reason else step for step in steps)  # say it once
         return known._replace(reason=reason, next_step=_joined((*steps, *_stored_quorum(facts))) or advice)
-    if found.state == "unknown" and (not steps or found.members.lacking):
+    doubt = None if steps else facts.write_doubt
+    is_idle = doubt is not None and doubt.kind == "idle"  # a follower's log shows that as well as the leader's
+    if found.state == "unknown" and (not steps or found.members.lacking) and not is_idle:
         reason = _seen_by_follower(facts, known) or _why_followers_are_unknown(found.leader.leader, found.members)
         return known._replace(reason=reason, next_step=step or capture_at(facts, found))
-    if not steps and (doubt := facts.write_doubt) is not None:
-        reason = f"{server(found.leader.leader)} is leader, but {_DOUBTS[doubt.kind].format(duration(doubt.seconds))}"
-        step = joined("; ", (_slow_disks(facts), "capture for longer"))
-        return known._replace(state="unknown", reason=reason, next_step=step, has_doubts=True)
+    if doubt is not None:
+        return _in_doubt(facts, known, found.leader.leader, doubt)
     if not steps and facts.hosts and len(found.members.voters) == 1 < len(found.members.others):
         return _without_promotions(known, found.members)
     was_elected = any(election.candidate == leader and election.term == term for election in facts.elections)
@@ -225,6 +227,18 @@ def _stored_quorum(facts: ClusterFacts) -> list[Step]:
         for view in facts.hosts[:1]
         if view.is_stopped and view.probes and not has_responding_quorum(facts, view)
     ]
+
+
+def _in_doubt(facts: ClusterFacts, known: Condition, leader: ServerName, doubt: WriteDoubt) -> Condition:
+    suspect = server(leader if doubt.server is None else doubt.server)
+    reason = f"{server(leader)} is leader, but {_DOUBTS[doubt.kind].format(duration(doubt.seconds), server=suspect)}"
+    if doubt.kind == "no_client":
+        step: str = f"check the log of the application on {suspect}, and run `health` there"
+    elif doubt.kind == "idle":
+        step = f"check the daemon's log on {suspect}, unless `cluster.offline_threshold` is raised"
+    else:
+        step = joined("; ", (_slow_disks(facts), "capture for longer"))
+    return known._replace(state="unknown", reason=reason, next_step=step, has_doubts=True)
 
 
 def _slow_disks(facts: ClusterFacts) -> str:

@@ -17,6 +17,11 @@ PROBE_MSS = 613
 It is small, so that a path that loses large packets does not make a peer look hung.
 """
 RECENT_SECONDS = 30
+HEARTBEAT_ROUND_SECONDS = 20
+"""The longest time between two writes of LXD or Incus with default settings. A round of heartbeats starts every 10 s,
+and ends with a write after a random delay."""
+JOINING = 1
+"""The `state` of a member of LXD or Incus that has not joined yet."""
 
 ProbeOutcome = Literal["responded", "refused", "stalled", "rejected", "unreachable", "timeout"]
 """
@@ -50,6 +55,22 @@ class Probe(NamedTuple):
         return self.api_status in (0, 503)
 
 
+class NodeRecord(NamedTuple):
+    """A member's row in the `nodes` table of LXD or Incus."""
+
+    address: str
+    schema: int
+    extensions: int
+    """The number of its API extensions."""
+    offline_seconds: int = 0
+    """The time since it last responded to the leader's API heartbeats, if it has missed the last two rounds."""
+
+    @property
+    def version(self) -> tuple[int, int]:
+        """The values that the members compare before they serve requests."""
+        return self.schema, self.extensions
+
+
 class ServerProcess(NamedTuple):
     """The state of a running server."""
 
@@ -63,6 +84,8 @@ class ServerProcess(NamedTuple):
     """The addresses of the members with which it has a TCP connection in either direction."""
     is_contacted: bool = True
     """Whether it has accepted a connection from another host that is still open."""
+    callers: tuple[str, ...] = ()
+    """The remote ends of the connections that it has accepted; empty if there are too many to list."""
     open_files: int = 0
     max_open_files: int | None = None
     stalled_on: tuple[Resource, ...] = ()
@@ -105,6 +128,10 @@ class HostFacts(NamedTuple):
     """Whether the data directory of a server that is not running is damaged; None if the check took too long."""
     blocking_file: str | None = None
     """The file that prevents the start."""
+    log_idle_seconds: int | None = None
+    """For a running member of a cluster of LXD or Incus: the time since the last write to its Raft log."""
+    records: tuple[NodeRecord, ...] = ()
+    """For such a member: the latest rows of `nodes` in that log."""
     probes: tuple[Probe, ...] | None = None
     """None if the members were not probed."""
 

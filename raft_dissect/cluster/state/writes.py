@@ -6,16 +6,20 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import SlowStores, WriteDoubt
-from raft_dissect.cluster.state.quorum import quorum
+from raft_dissect.cluster.state.hosts import is_sending
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
 from raft_dissect.observed.client_activity import EXECUTING, LONG_NS
 from raft_dissect.observed.slow_writes import SLOW_NS
+from raft_dissect.util.addresses import split
 from raft_dissect.util.percentiles import median
 from raft_dissect.values import Place
+from raft_dissect.values.host import HEARTBEAT_ROUND_SECONDS
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.replication.progress import Progress
     from raft_dissect.observed.client_activity import ServerActivity
@@ -57,6 +61,37 @@ def with_estimated_writes(facts: ClusterFacts, evidence: Evidence, links: Iterab
             stores += _slow_stores(*pair, runs, _round_trip(*pair, facts, evidence))
     facts = facts._replace(slow_stores=tuple(stores))
     return facts._replace(write_doubt=next(_doubts(facts, evidence), None))
+
+
+def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
+    """Add a `write_doubt` if Raft is sound, but an inspected host shows that expected writes do not take place."""
+    if facts.write_doubt is not None or facts.current_leader is None:
+        return facts
+    doubts = (_of_host(facts, evidence, view, facts.current_leader.leader) for view in facts.hosts)
+    return facts._replace(write_doubt=next(filter(None, doubts), None))
+
+
+def _of_host(facts: ClusterFacts, evidence: Evidence, view: HostView, leader: ServerName) -> WriteDoubt | None:
+    idle_seconds = view.facts.log_idle_seconds
+    if idle_seconds is not None:  # LXD or Incus
+        is_replica = view.server is not None and is_sending(facts, view.server) and not view.is_spare
+        is_written = facts.last_write is not None and facts.last_write >= view.first
+        is_idle = is_replica and idle_seconds > HEARTBEAT_ROUND_SECONDS and not is_written
+        return WriteDoubt("idle", idle_seconds) if is_idle else None
+    name = _without_client(facts, evidence, view, leader) if view.server == leader else None
+    return None if name is None else WriteDoubt("no_client", (evidence.end.time_ns - view.first.time_ns) / 1e9, name)
+
+
+def _without_client(facts: ClusterFacts, evidence: Evidence, view: HostView, leader: ServerName) -> ServerName | None:
+    """Return the only voter whose application does not use the database, if it has no connection but that of Raft."""
+    sessions = (session for name, clients in evidence.clients if name == leader for session in clients.sessions)
+    active = {session.stream.source.host for session in sessions if session.type in EXECUTING or session.prepared}
+    voters = [name for name, member in facts.listed if member.role == "voter"]
+    passive = [name for name in voters if active.isdisjoint(evidence.hosts(name))]
+    if len(voters) < USUAL_VOTERS or len(passive) != 1 or passive[0] == leader or not is_sending(facts, passive[0]):
+        return None
+    callers = () if view.facts.process is None else view.facts.process.callers
+    return passive[0] if sum(split(caller)[0] in evidence.hosts(passive[0]) for caller in callers) == 1 else None
 
 
 def stalls_commits(facts: ClusterFacts, leader: ServerName, followers: Collection[ServerName], at: Place) -> bool:

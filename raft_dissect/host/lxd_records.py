@@ -1,0 +1,84 @@
+"""Reads the `nodes` table of LXD or Incus from the end of a member's Raft log.
+
+The leader rewrites that table after each round of its heartbeats, so every voter and stand-by has a recent copy.
+"""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from datetime import datetime
+from typing import TYPE_CHECKING, NamedTuple
+
+from raft_dissect.content.names import known_table
+from raft_dissect.disk.sources import log_tail
+from raft_dissect.util.units import SECOND_NS
+from raft_dissect.values.host import JOINING, NodeRecord
+from raft_dissect.wire.btree import Btree, values
+from raft_dissect.wire.dqlite import decode_command
+from raft_dissect.wire.errors import MalformedError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from raft_dissect.values.host import HostFacts
+
+
+_TAIL_COMMANDS = 64
+_MISSED_ROUNDS = 2
+"""LXD calls a member offline after this many rounds without a response, whatever the interval between them."""
+
+
+class _Row(NamedTuple):
+    address: str
+    schema: int
+    extensions: int
+    heartbeat: float
+    """The time of the member's last response on the leader's clock, in seconds since the epoch."""
+
+
+def with_lxd_records(facts: HostFacts, folder: str) -> HostFacts:
+    """Add `records` and `log_idle_seconds` from a Raft directory, unless its log is unreadable or has no command."""
+    with suppress(OSError):  # the server may close a segment meanwhile
+        commands, written_ns = log_tail(folder, _TAIL_COMMANDS)
+        if written_ns is not None:
+            idle_seconds = max(time.time_ns() - written_ns, 0) // SECOND_NS
+            return facts._replace(records=_node_records(commands), log_idle_seconds=idle_seconds)
+    return facts
+
+
+def _node_records(commands: Iterable[bytes]) -> tuple[NodeRecord, ...]:
+    """Return the latest rows of the table; none if no command has any. `commands` are log entries, newest first."""
+    versions = [rows for rows in map(_rows, commands) if rows]
+    if not versions:
+        return ()
+    rounds = sorted({max(row.heartbeat for row in rows) for rows in versions}, reverse=True)
+    # A response in a later round is newer than all responses of the round before it.
+    offline_until = rounds[_MISSED_ROUNDS] if len(rounds) > _MISSED_ROUNDS else float("-inf")
+    return tuple(
+        NodeRecord(*row[:3], round(rounds[0] - row.heartbeat) if row.heartbeat <= offline_until else 0)
+        for row in versions[0]
+    )
+
+
+def _rows(command: bytes) -> list[_Row]:
+    try:
+        frames = decode_command(command)
+    except MalformedError:
+        return []
+    return [row for page in zip(frames.pages, frames.page_numbers, strict=True) for row in _page_rows(*page)]
+
+
+def _page_rows(page: bytes, number: int) -> Iterator[_Row]:
+    with suppress(MalformedError, ValueError):
+        tree = Btree(page, number)
+        for cell in tree.cells() if known_table(tree, "utf-8") == "nodes" else ():
+            address, schema, extensions, heartbeat, state = [*values(cell.record)][3:8]
+            if isinstance(schema, int) and isinstance(extensions, int) and state != JOINING:
+                yield _Row(str(address), schema, extensions, _seconds(str(heartbeat)))
+
+
+def _seconds(text: str) -> float:
+    """Parse Go's `2006-01-02 15:04:05.999999999-07:00` to the second. SQLite's default value has no zone."""
+    zone = text[-6:] if text[-6:-5] in ("+", "-") else "+00:00"
+    return datetime.fromisoformat(text[:19] + zone).timestamp()

@@ -1,0 +1,98 @@
+"""Raft is sound, but the service is not. The captures are from `health --write`  on real leaders."""
+
+import lzma
+import os
+import time
+
+import pytest
+
+from raft_dissect.capture.encoding import pcapng_file
+from raft_dissect.capture.processes.conversations import Conversations
+from raft_dissect.capture.processes.finding import Ends
+from raft_dissect.capture.processes.packets import Packets
+from raft_dissect.capture.processes.program import ExistingSocket, Kind, SocketEvent
+from raft_dissect.host.lxd_records import with_lxd_records
+from raft_dissect.values import Member, Place, ProcessEvent
+from raft_dissect.values.host import HostFacts, NodeRecord, ServerProcess
+from tests.support.build.heartbeats import beat, heartbeats
+from tests.support.build.packets import START
+from tests.support.build.scripts import Script, address
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+SERVICES = TEST_DATA / "services"
+SECOND = 1_000_000_000
+TRAFFIC = {1: beat(Script(), 0, 10_000, 2, 3).packets(), 2: heartbeats(10).packets()}
+"""At the leader, and at a follower."""
+
+
+def health(file):
+    (record,) = run("health", "--json", str(file)).records
+    return record
+
+
+def test_a_lock_taken_before_the_capture_is_traced_to_the_idle_connection_of_its_holder():
+    """The member 10.77.0.3 has an open write transaction, and every member logs "database is locked"."""
+    record = health(SERVICES / "lock-held.pcapng.xz")
+    assert (record["state"], record["findings"]) == ("degraded", ["locked_database"])
+    assert "client 10.77.0.3:" in record["next_step"]
+
+
+def test_a_voter_whose_application_never_connects_is_named():
+    """The member 10.77.0.3 has an empty cluster.yaml. The others write every 2 s."""
+    record = health(SERVICES / "member-not-ready.pcapng.xz")
+    assert record["state"] == "unknown"
+    assert "server 10.77.0.3 has no client connection" in record["reason"]
+
+
+def test_a_member_is_named_in_the_middle_of_a_snapshot_in_clear_text():
+    assert "server 10.77.0.4 is not up to date" in health(SERVICES / "mid-snapshot.clear.pcapng.xz")["next_step"]
+
+
+@pytest.mark.parametrize(
+    ("ports", "is_shown"), [((40000, 9000), True), ((9000, 40000), False)], ids=["snapshot", "rows"]
+)
+def test_a_process_shows_a_long_raft_message_but_not_a_long_response_to_a_client(ports, is_shown):
+    packets = Packets({}, 101)
+    conversations = Conversations(packets, lambda _: 0, lambda *_, **__: None, lambda ns: ns, lambda *_: None)
+    conversations.register(ExistingSocket(1, 7, None))
+    conversations.register(ExistingSocket(2, 7, Ends(("10.0.0.1", ports[0]), ("10.0.0.4", ports[1]))))
+    conversations.feed(SocketEvent(SECOND, 1, 0, Kind.READ, 7, 7, 1, 32768, 32768, b"x" * 32768))
+    conversations.feed(SocketEvent(SECOND, 2, 0, Kind.WRITTEN, 7, 7, 2, 0, 5000, b""))
+    assert bool(packets.count) == is_shown
+
+
+def test_the_versions_and_the_missed_heartbeats_are_read_from_the_log_of_lxd(tmp_path):
+    """Four rounds of LXD 5.0.2, which has 318 API extensions. Member 4 is off, and its count was lowered by 3."""
+    segment = tmp_path / "open-1"
+    segment.write_bytes(lzma.decompress((SERVICES / "lxd-upgrade.segment.xz").read_bytes()) + bytes(4096))
+    (tmp_path / "open-2").write_bytes(bytes(4096))
+    os.utime(segment, (time.time() - 3600,) * 2)
+    facts = with_lxd_records(HostFacts(), str(tmp_path))
+    rows = [(node.address, node.extensions, bool(node.offline_seconds)) for node in facts.records]
+    assert rows == [(f"10.77.0.{n}:8443", 315 if n == 4 else 318, n == 4) for n in (1, 2, 3, 4)]
+    assert facts.log_idle_seconds >= 3600
+
+
+@pytest.mark.parametrize("at", [1, 2], ids=["leader", "follower"])
+@pytest.mark.parametrize(
+    ("third", "idle_seconds", "state", "expected"),
+    [
+        ({}, 9, None, ""),
+        ({"extensions": 315}, 9, "degraded", "an upgrade is incomplete"),
+        ({"offline_seconds": 40}, 9, "degraded", "server node3 is marked offline"),
+        ({"extensions": 315}, 90, "unknown", "its log has not been written for"),
+    ],
+)
+def test_the_records_of_lxd_show_a_fault_on_any_member(tmp_path, at, third, idle_seconds, state, expected):
+    members = tuple(Member(address(n), "voter", n, f"node{n}") for n in (1, 2, 3))
+    nodes = tuple(NodeRecord(address(n), 60, 318)._replace(**third if n == 3 else {}) for n in (1, 2, 3))
+    process = ServerProcess(START - 3600 * SECOND)
+    facts = HostFacts(members, 7, members[at - 1], process, log_idle_seconds=idle_seconds, records=nodes)
+    first, last = (ProcessEvent("inspected", Place(START + s * SECOND, 0), (), facts=facts) for s in (0, 10))
+    file = tmp_path / "member.pcapng"
+    file.write_bytes(b"".join(pcapng_file([first, *TRAFFIC[at], last], 1)))
+    line = run("health", str(file)).out
+    assert line.startswith(state or ("healthy" if at == 1 else "unknown"))
+    assert expected in line
+    assert state or not health(file)["findings"]
