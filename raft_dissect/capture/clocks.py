@@ -12,7 +12,7 @@ from contextlib import closing
 from itertools import chain, combinations, islice, product
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.capture.source import STANDARD_INPUT, CaptureFile
+from raft_dissect.capture.source import CaptureFile
 from raft_dissect.streams.segments import NO_STAMP, Segment, decode_segment, endpoints_of, reverse_key
 from raft_dissect.util.units import duration
 from raft_dissect.values import CaptureProblem, ClockDifference, Place, ProcessEvent, TimePassed
@@ -40,7 +40,7 @@ class _File:
     """The first packets of one capture file."""
 
     def __init__(self, source: CaptureFile, packets: int) -> None:
-        self.path, self.index = source.path, source.index
+        self._origin, self.index = source.origin, source.index
         self.first_ns = 0
         self.directions: set[bytes] = set()
         self.zeros: dict[bytes, int] = {}
@@ -68,7 +68,7 @@ class _File:
 
     def _since(self, begin_ns: int) -> Iterator[Packet]:
         """Yield the packets from `begin_ns` on, reading at most `_MAX_SEEK_BYTES` bytes of the file."""
-        source = CaptureFile(self.path, self.index)
+        source = CaptureFile(self._origin, self.index)
         with closing(source.items(_PIECE)) as items:
             for block in items:
                 if isinstance(block, PacketBlock):
@@ -99,7 +99,7 @@ class _Pair(NamedTuple):
 
 def clock_differences(sources: Sequence[CaptureFile]) -> tuple[ClockDifference, ...]:
     """Return the clocks that differ from the majority clock. Pipes are skipped because they can be read only once."""
-    sources = [source for source in sources if source.size is not None and source.path != STANDARD_INPUT]
+    sources = [source for source in sources if source.can_reopen]
     files = [_File(source, _CLOCK_SAMPLE) for source in sources]
     if next(_pairs(combinations(files, 2)), None) is None:
         # Read further, because traffic between followers may start late.

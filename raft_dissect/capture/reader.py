@@ -6,6 +6,7 @@ import heapq
 from itertools import chain
 from typing import TYPE_CHECKING
 
+from raft_dissect.capture.borrowed import BorrowedFile
 from raft_dissect.capture.deduplication import Deduplicator
 from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.source import STANDARD_INPUT, CaptureFile, is_pipe
@@ -18,12 +19,15 @@ if TYPE_CHECKING:
 
     from typing_extensions import Self
 
+    from raft_dissect.capture.borrowed import BinaryFile
     from raft_dissect.capture.records import Item
     from raft_dissect.values import ClockDifference
 
 
-def open_capture(paths: Sequence[str], *, follow: bool = False) -> Capture:
+def open_capture(paths: Sequence[str | BinaryFile], *, follow: bool = False) -> Capture:
     """Open the files at `paths` as one capture; `-` is standard input.
+
+    An open binary file is read from its current position, and is left open. Raises TypeError for a text file.
 
     Every file is opened and its format checked before this returns. Raises `CaptureError` for the first file that is
     missing, unreadable, empty or not a capture.
@@ -33,11 +37,12 @@ def open_capture(paths: Sequence[str], *, follow: bool = False) -> Capture:
     shrinks, it ends with a `CaptureProblem`. Standard input and pipes end as usual. `follow` raises `CaptureError` for
     several files, or for a compressed file.
     """
+    origins = [path if isinstance(path, str) else BorrowedFile(path) for path in paths]
+    sources = [CaptureFile(origin, index, follow=follow) for index, origin in enumerate(origins)]
     if follow and len(paths) > 1:
-        raise CaptureError(paths[1], "only one file can be followed; leave this one out")
+        raise CaptureError(sources[1].path, "only one file can be followed; leave this one out")
     if paths.count(STANDARD_INPUT) > 1:
         raise CaptureError(STANDARD_INPUT, "it can be read only once; name it once")
-    sources = [CaptureFile(path, index, follow=follow) for index, path in enumerate(paths)]
     try:
         for source in sources:
             source.open(keep_open=len(sources) == 1)

@@ -10,6 +10,7 @@ import time
 from contextlib import closing
 from typing import TYPE_CHECKING
 
+from raft_dissect.capture.borrowed import BorrowedFile
 from raft_dissect.capture.compression import (
     CompressionError,
     DecompressedStream,
@@ -60,8 +61,9 @@ def is_pipe(path: str | os.PathLike[str]) -> bool:
 class CaptureFile:
     """One file of a capture, or standard input. In a merge, a regular file stays closed until it is needed."""
 
-    def __init__(self, path: str, index: int, *, follow: bool = False) -> None:
-        self.path = path
+    def __init__(self, origin: str | BorrowedFile, index: int, *, follow: bool = False) -> None:
+        self.origin = origin
+        self.path = origin if isinstance(origin, str) else origin.name
         self.index = index
         self._follow = follow
         self.size: int | None = None
@@ -76,14 +78,21 @@ class CaptureFile:
         """Bytes read so far, before decompression."""
         return self._opened.bytes_read if self._opened else 0
 
+    @property
+    def can_reopen(self) -> bool:
+        """Whether the file, once it has been opened, can be read again from its start."""
+        if isinstance(self.origin, BorrowedFile):
+            return self.origin.start is not None
+        return self.size is not None and self.path != STANDARD_INPUT
+
     def open(self, *, keep_open: bool) -> None:
         """Open the file and detect its format. Raises CaptureError if it is unreadable or not a capture."""
         # Freeing one large block raises glibc's mmap threshold, so read buffers are reused instead of being mapped and
         # faulted in each time. This block is never touched, so it costs no memory.
         bytes(_LARGE_BLOCK)
-        self._opened = _OpenFile(self.path, follow=self._follow)
+        self._opened = _OpenFile(self.origin, follow=self._follow)
         self.size, self.ports = self._opened.size, self._opened.ports()
-        if self.size is not None and self.path != STANDARD_INPUT and not keep_open:
+        if self.can_reopen and not keep_open:
             self.first_time_ns = _first_time(self._opened)
             self._opened.close()
             self._opened = None
@@ -107,7 +116,7 @@ class CaptureFile:
 
     def _items(self, piece: int) -> Generator[Item, None, None]:
         try:
-            opened = self._opened = self._opened or _OpenFile(self.path, follow=self._follow)
+            opened = self._opened = self._opened or _OpenFile(self.origin, follow=self._follow)
         except CaptureError as error:
             # The file was readable earlier, so it has changed since.
             yield CaptureProblem("file_damaged", self.index, 0, 0, error.problem)
@@ -143,13 +152,13 @@ class _WaitingFile:
 class _OpenFile:
     """An open file or standard input, with its decompressed content."""
 
-    def __init__(self, path: str, *, follow: bool) -> None:
+    def __init__(self, origin: str | BorrowedFile, *, follow: bool) -> None:
         """With `follow`, reads wait at the end of a regular file.
 
         Raises CaptureError if the file is unreadable or not a capture.
         """
-        self._path = path
-        self._file = _standard_input() if path == STANDARD_INPUT else _open(path)
+        self._path = origin if isinstance(origin, str) else origin.name
+        self._file = _open(origin)
         try:
             size = _regular_size(self._file)
             self._followed = FollowedFile(self._file) if follow and size is not None else None
@@ -227,6 +236,8 @@ class _OpenFile:
 
     def _detect_format(self) -> type[RecordReader]:
         head = self._peek()
+        if not head and isinstance(self._file, BorrowedFile) and self._file.start:
+            raise CaptureError(self._path, "it is positioned at its end; call seek(0) first")
         if not head:
             raise CaptureError(self._path, "it is empty; was anything captured?")
         found = reader_class(head)
@@ -259,13 +270,17 @@ def _first_time(opened: _OpenFile) -> int:
     return BEFORE_ALL_TIMES
 
 
-def _open(path: str) -> RawFile:
+def _open(origin: str | BorrowedFile) -> RawFile:
+    if isinstance(origin, BorrowedFile):
+        return origin.rewound()
+    if origin == STANDARD_INPUT:
+        return _standard_input()
     try:
-        return open(path, "rb", buffering=0)
+        return open(origin, "rb", buffering=0)
     except OSError as error:
-        raise CaptureError(path, _reason(error)) from error
+        raise CaptureError(origin, _reason(error)) from error
     except ValueError as error:
-        raise CaptureError(path, "no file can have this name") from error
+        raise CaptureError(origin, "no file can have this name") from error
 
 
 def _standard_input() -> RawFile:

@@ -391,8 +391,8 @@ def messages(
 ) -> Iterator[Message]:
     """Iterate over the RPC messages of a capture, in the order in which they are completed.
 
-    - `source`: the path of a capture file, several paths to merge (parts of a rotation, or several capture points), or
-      packets. `-` is standard input.
+    - `source`: a capture file, several files to merge (parts of a rotation, or several capture points), or packets. A
+      file is a path, `-` for standard input, or an open binary file, which is read from its position and left open.
     - `ports`: the TCP ports that carry Raft, at either end. By default, these are the ports that a recording lists;
       in any other capture, Raft is recognised by its content on any port.
     - `layout`: the wire layout to assume when a message is ambiguous.
@@ -402,8 +402,9 @@ def messages(
     - `via_tshark`: let tshark unwrap the link types and tunnels that are not supported otherwise.
 
     Raises CaptureError if a file cannot be read or followed, and its subclass UnavailableError if the key log cannot be
-    read or tshark is missing. Raises ValueError for an invalid port, an unknown layout, or an empty source. Gaps and
-    file damage are skipped silently; iterate over a `Dissection` to get their diagnostics.
+    read or tshark is missing. Raises ValueError for an invalid port, an unknown layout, or an empty source, and
+    TypeError for a file in text mode. Gaps and file damage are skipped silently; iterate over a `Dissection` to get
+    their diagnostics.
     """
     dissection = Dissection(
         source,

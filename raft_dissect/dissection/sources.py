@@ -1,4 +1,4 @@
-"""The kinds of source that a `Dissection` accepts: paths, packets, or a live capture."""
+"""The kinds of source that a `Dissection` accepts: paths, open files, packets, or a live capture."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from raft_dissect.capture import open_capture
+from raft_dissect.capture.borrowed import BinaryFile
 from raft_dissect.values import (
     CaptureProblem,
     Packet,
@@ -34,21 +35,36 @@ class PacketSource(Protocol):
         """Release the source. No more items will be requested."""
 
 
-Source = Path | Iterable[Path] | Iterable[Packet] | PacketSource
-"""A capture: one path, several paths to merge, packets, or a `PacketSource`. The path `-` is standard input."""
+Source = Path | BinaryFile | Iterable[Path | BinaryFile] | Iterable[Packet] | PacketSource
+"""A capture: one file, several files to merge, packets, or a `PacketSource`.
+
+A file is a path or an open binary file. The path `-` is standard input.
+"""
 
 
 def open_source(source: Source, follow: bool) -> PacketSource | Iterable[Packet | CaptureProblem]:
-    """Open paths as one merged capture. Raises CaptureError for an unreadable file, and ValueError if empty."""
-    if isinstance(source, (str, os.PathLike)):
-        return open_capture([os.fspath(source)], follow=follow)
+    """Open files as one merged capture.
+
+    Raises CaptureError for an unreadable file, ValueError for an empty source, and TypeError for a text file or any
+    other kind of source.
+    """
     if isinstance(source, PacketSource):
         return source
+    if isinstance(source, (str, bytes, bytearray, os.PathLike, BinaryFile)):
+        return open_capture([_file(source)], follow=follow)
     items = iter(source)
     first = next(items, None)
     if first is None:
         raise ValueError("no capture: the source has neither a path nor a packet")
     if isinstance(first, Packet):
         return chain((first,), (item for item in items if isinstance(item, (Packet, CaptureProblem))))
-    paths = [os.fspath(path) for path in (first, *items) if not isinstance(path, Packet)]
-    return open_capture(paths, follow=follow)
+    return open_capture([_file(item) for item in (first, *items) if not isinstance(item, Packet)], follow=follow)
+
+
+def _file(item: object) -> str | BinaryFile:
+    if isinstance(item, (str, os.PathLike)):
+        return os.fsdecode(item)
+    if isinstance(item, BinaryFile):
+        return item
+    advice = "; wrap the bytes of a capture in io.BytesIO" if isinstance(item, (bytes, bytearray)) else ""
+    raise TypeError(f"expected a path, a binary file or a raft_dissect.Packet, not {type(item).__name__}{advice}")
