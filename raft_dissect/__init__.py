@@ -61,13 +61,13 @@ _MODULES = {
 }
 """The module that defines each public name. Names are imported on first use, because Scapy is slow to import.
 
-`api.audit` and `api.events` are not listed, because subpackages already have those names.
+`audit` and `events` are subpackages, and calling them calls `api.audit` and `api.events`.
 """
 
 
 def __getattr__(name: str) -> Any:
-    if name == "api":
-        return import_module("raft_dissect.api")
+    if name in ("api", "audit", "events"):
+        return import_module(f"raft_dissect.{name}")
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     value = getattr(import_module(f"raft_dissect.{_MODULES[name]}"), name)

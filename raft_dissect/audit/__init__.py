@@ -9,6 +9,9 @@ separate from `cluster/replication/steady.py`. `defects.py` is a data table, kep
 from raft_dissect.audit.catalogue import RULES
 from raft_dissect.audit.rule import SEVERITIES, Rule, Severity
 from raft_dissect.audit.verdicts import REASONS, AuditFinding, Reason, Tally, Verdict, Verdicts
+from raft_dissect.util.callable_package import make_callable
+
+make_callable(__name__)
 
 Finding = AuditFinding  # the name under which it was first released
 

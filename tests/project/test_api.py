@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import raft_dissect
+from tests.support.build.capture_files import run_python
 from tests.support.captures import packets, truth
 from tests.support.paths import PCAPS, ROOT, SITUATIONS, TEST_DATA
 
@@ -115,3 +116,15 @@ def test_messages_and_statements_can_be_pickled() -> None:
     assert [(statement.sql, statement.seconds) for statement in copied_statements] == [
         (statement.sql, statement.seconds) for statement in statements
     ]
+
+
+@pytest.mark.parametrize("name", ["audit", "events"])
+def test_the_subpackages_that_are_named_like_functions_can_be_called(name: str) -> None:
+    """In a new interpreter, both before and after the subpackage is imported."""
+    script = f"""
+import sys, raft_dissect
+first = raft_dissect.{name}(sys.argv[1], ports=[9001])
+import raft_dissect.{name}
+print(first == raft_dissect.{name}(sys.argv[1], ports=[9001]) == raft_dissect.api.{name}(sys.argv[1], ports=[9001]))
+"""
+    assert run_python(script, str(PCAPS / "s1-canon-0.18.1.pcap")).strip() == "True"
