@@ -12,6 +12,7 @@ from scapy.utils import EDecimal
 
 from raft_dissect import values
 from raft_dissect.layers import from_message
+from raft_dissect.layers.frames import Envelopes
 from raft_dissect.layers.pairing import Pairing
 from raft_dissect.layers.ports import checked
 from raft_dissect.streams import Engine
@@ -32,7 +33,8 @@ class RaftSession(DefaultSession):
 
     It reassembles streams with this package's engine, which handles retransmissions, reordering, gaps and several
     messages per segment. Each packet has `frame`, `stream`, `src`, `dst`, `evidence`, and the `time` at which it was
-    completed.
+    completed. It is the message's layer alone, but `wrpcap`, `sessions()` and `packet[TCP]` see synthesized Ethernet,
+    IP and TCP headers.
 
     - `ports`: one port or several. By default Raft is recognised by its content, on any port.
     - `layout`: the wire layout to assume when a message is ambiguous.
@@ -56,7 +58,7 @@ class RaftSession(DefaultSession):
         self._keep_payload = keep_payload
         self._on_event = on_event
         self._engine = self._new_engine()
-        self._pairing = Pairing()
+        self._pairing, self._envelopes = Pairing(), Envelopes()
         self._frames: list[int] = []
         """The number of packets so far, per file or interface."""
         self._sources: WeakKeyDictionary[Any, int] = WeakKeyDictionary()
@@ -93,7 +95,7 @@ class RaftSession(DefaultSession):
         engine, self._engine = self._engine, self._new_engine()
         self._frames = []
         found = self._packets(engine.close())
-        self._pairing = Pairing()
+        self._pairing, self._envelopes = Pairing(), Envelopes()
         return found
 
     def _new_engine(self) -> Engine:
@@ -104,10 +106,12 @@ class RaftSession(DefaultSession):
         for event in events:
             if isinstance(event, values.Message):
                 found.append(from_message(event))
+                found[-1].envelope = self._envelopes.add(event)
                 self._pairing.add(found[-1], event.stream)
                 continue
             if (stream := _interrupted(event)) is not None:
                 self._pairing.interrupt(stream)
+                self._envelopes.interrupt(event)
             if self._on_event is not None:
                 self._on_event(event)
         return found

@@ -31,8 +31,6 @@ _NUMBERS = frozenset(
 _FEATURES = 0xFF
 """The feature field has up to 8 bytes, but current releases define only one feature bit."""
 _ENTRY_PADDING = slice(9, 12)
-_ADDRESS_AT = 24
-"""Offset of the address in either kind of handshake."""
 _CONFIGURATION_HEAD = struct.Struct("<BQ")
 _SERVER_ID = 8
 _TEXT, _BINARY = b"x", b"\xee"
@@ -41,14 +39,14 @@ _POINTER_BYTES = 6
 
 def handshake(original: wire.Handshake, names: Names) -> bytes:
     """Rebuild a handshake with a pseudonymous address, or with filler if the snaplen truncated the address."""
-    address = names.advertised(original.address.encode()) or _TEXT * (original.length - _ADDRESS_AT - 1)
+    address = names.advertised(original.address.encode()) or _TEXT * (original.length - table.HANDSHAKE_ADDRESS_AT - 1)
     encoded = wire.encode_handshake(original.kind, original.id, address.decode(), original.protocol)
     return encoded[: len(encoded) - len(original.stale)] + padding(original.stale)
 
 
 def broken_handshake(part: str, length: int) -> bytes:
     """Build a handshake with an invalid `protocol` or `address`, using no original bytes. Messages can follow it."""
-    size = length - _ADDRESS_AT
+    size = length - table.HANDSHAKE_ADDRESS_AT
     return struct.pack("<3Q", table.RAFT_PROTOCOL if part == "address" else 0, 0, size) + _TEXT * size
 
 

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from scapy.config import conf
 from scapy.layers.inet import TCP
 
 from raft_dissect import wire
+from raft_dissect.layers.frames import MessageFrame
 from raft_dissect.layers.structure import Structure, by_name
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from scapy.fields import AnyField
     from scapy.packet import Packet
 
+    from raft_dissect.layers.frames import Envelope
     from raft_dissect.values import Message
 
 MAX_CHAIN = 50
@@ -24,7 +29,8 @@ Scapy recurses into each layer, so more layers would overflow the stack.
 """
 PREAMBLE = {(f"preamble_{field.name}" if field.kind == "unused" else field.name): field for field in table.PREAMBLE}
 """The preamble's fields. The reserved ones get a prefix, because RequestVoteResult has fields with the same names."""
-
+_HEADER_DIRECTIVE = re.compile(r"%(?:[^%,]*,)?(?:Ether|IP|IPv6|TCP)(?::\d+)?\.\w+%")
+"""A directive of `sprintf` that names a field of a synthesized header."""
 
 LAYERS: list[type[Packet]] = []
 """Every subclass of `Raft`. `mysummary` must return this list, or Scapy shows lower Raft layers by name only."""
@@ -39,7 +45,7 @@ class Raft(Structure):
 
     name = "Raft"
     match_subclass = True
-    __slots__ = ["evidence", "pair"]
+    __slots__ = ["envelope", "evidence", "pair"]
     exchange: ClassVar[bytes] = b""
     """Identifies the request/result pair that this layer belongs to; empty if it belongs to none."""
 
@@ -63,6 +69,8 @@ class Raft(Structure):
 
     def __init__(self, _pkt: bytes = b"", *args: Any, **fields: Any) -> None:
         self.evidence: Message | None = None
+        self.envelope: Envelope | None = None
+        """Provides the lower headers of a layer that came from a session."""
         self.pair: int | None = None
         """The number with which a session links a request to its result.
 
@@ -94,13 +102,13 @@ class Raft(Structure):
     def copy(self) -> Any:
         """Return a deep copy with the same evidence."""
         clone: Any = super().copy()
-        clone.evidence, clone.pair = self.evidence, self.pair
+        clone.evidence, clone.pair, clone.envelope = self.evidence, self.pair, self.envelope
         return clone
 
     def clone_with(self, payload: Any = None, **kargs: Any) -> Any:
         """Scapy's hook, used during iteration: return a clone with the given field values and the same evidence."""
         clone = super().clone_with(payload, **kargs)
-        clone.evidence, clone.pair = self.evidence, self.pair
+        clone.evidence, clone.pair, clone.envelope = self.evidence, self.pair, self.envelope
         return clone
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -109,7 +117,48 @@ class Raft(Structure):
         Scapy 2.7 would omit the evidence, and the layout cannot always be derived from the bytes.
         """
         _, (data,), state = super().__reduce__()
-        return _unpickled, (type(self), data, self.value("layout"), state, self.evidence, self.pair)
+        return _unpickled, (type(self), data, self.value("layout"), state, self.evidence, self.pair, self.envelope)
+
+    def _outermost_envelope(self) -> Envelope | None:
+        """Return the envelope, unless the layer has been stacked on headers of its own."""
+        return self.envelope if self.underlayer is None else None
+
+    def __iter__(self) -> Iterator[Any]:
+        """Yield the packets that this one stands for, as `wrpcap` does: whole frames if it came from a session."""
+        envelope = self._outermost_envelope()
+        packets = super().__iter__()
+        if envelope is None:
+            return packets
+        return (MessageFrame.of(frame, self) for packet in packets for frame in envelope.frames(packet))
+
+    def do_build(self) -> bytes:
+        """Scapy's hook: build the layer without its envelope, which Scapy's version would get from `__iter__`."""
+        return super().do_build() if self.explicit else next(super().__iter__()).do_build()
+
+    def _first_frame(self) -> Packet:
+        assert self.envelope is not None
+        return next(self.envelope.frames(self))
+
+    def _has_header(self, cls: Any) -> bool:
+        envelope = self._outermost_envelope()
+        return envelope is not None and any(cls in (layer, layer.__name__) for layer in envelope.layers)
+
+    def haslayer(self, cls: Any, _subclass: bool | None = None) -> int:
+        """Scapy's hook for `in`: also find the synthesized headers."""
+        return super().haslayer(cls, _subclass) or self._has_header(cls)
+
+    def getlayer(self, cls: Any, *args: Any, **fields: Any) -> Any:
+        """Scapy's hook for indexing: also find the synthesized headers, in a new copy of the first frame."""
+        if self._has_header(cls):
+            return self._first_frame().getlayer(cls, *args, **fields)
+        return super().getlayer(cls, *args, **fields)
+
+    def sprintf(self, fmt: str, relax: int = 1) -> str:
+        """Scapy's hook, which `sessions()` uses: also format the fields of the synthesized headers."""
+        if self._outermost_envelope() is not None and _HEADER_DIRECTIVE.search(fmt):
+            headers = self._first_frame()
+            fmt = _HEADER_DIRECTIVE.sub(lambda directive: headers.sprintf(directive[0]), fmt)
+        return super().sprintf(fmt, relax)
 
     def hashret(self) -> bytes:
         """Scapy's hook: return a key shared by a request and its result. C-Raft has no request ids, only RPC types."""
@@ -161,11 +210,17 @@ class Raft(Structure):
 
 
 def _unpickled(
-    layer: type[Raft], data: bytes, layout: str | None, state: Any, evidence: Message | None, pair: int | None
+    layer: type[Raft],
+    data: bytes,
+    layout: str | None,
+    state: Any,
+    evidence: Message | None,
+    pair: int | None,
+    envelope: Envelope | None = None,
 ) -> Raft:
     packet = layer(data) if layout is None else layer(data, layout=layout)
     packet.__setstate__(state)
-    packet.evidence, packet.pair = evidence, pair
+    packet.evidence, packet.pair, packet.envelope = evidence, pair, envelope
     return packet
 
 

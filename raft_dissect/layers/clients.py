@@ -10,7 +10,7 @@ from scapy.fields import ConditionalField, Field
 from scapy.layers.inet import TCP
 
 from raft_dissect.layers.base import Raft
-from raft_dissect.layers.fields import TypeNumber
+from raft_dissect.layers.fields import INTEGER_NAMES, TypeNumber, integer, named
 from raft_dissect.layers.openings import CLIENT_EXCHANGE
 from raft_dissect.layers.routes import may_be_response
 from raft_dissect.util.escape import visible
@@ -87,11 +87,22 @@ def _is_set(name: str, packet: Packet) -> bool:
     return packet.getfieldval(name) is not None
 
 
+def _type_name(field: table.Field, fields: Iterable[table.Field]) -> str:
+    """Return the type for ls(). An integer can have different sizes in different messages."""
+    if not field.size:
+        return "TupleField" if field.kind in _TUPLES else "StrNullField"
+    sizes = sorted({other.size for other in fields if other.name == field.name})
+    return "Or".join(INTEGER_NAMES[size] for size in sizes) + "Field"
+
+
 def _parts(messages: Iterable[ClientMessageType]) -> list[AnyField]:
     """Return one conditional field for each field name in the bodies of `messages`."""
     fields = [field for kind in messages for form in kind.forms for field in form.fields if field.kind != "unused"]
     found = {field.name: field for field in fields}
-    return [ConditionalField(Part(field), partial(_is_set, name)) for name, field in found.items()]
+    return [
+        ConditionalField(named(Part, _type_name(field, fields))(field), partial(_is_set, name))
+        for name, field in found.items()
+    ]
 
 
 class _Message(Raft):
@@ -165,8 +176,8 @@ class DqliteRequest(_Message):
     name = "DqliteRequest"
     messages: ClassVar[dict[int, ClientMessageType]] = {kind.number: kind for kind in client_table.REQUESTS}
     fields_desc: ClassVar[list[AnyField]] = [
-        TypeNumber(_HEAD["type"], names={kind.number: kind.name for kind in client_table.REQUESTS}),
-        TypeNumber(_HEAD["schema"]),
+        integer(TypeNumber, _HEAD["type"], names={kind.number: kind.name for kind in client_table.REQUESTS}),
+        integer(TypeNumber, _HEAD["schema"]),
         *_parts(client_table.REQUESTS),
     ]
 
@@ -178,8 +189,8 @@ class DqliteResponse(_Message):
     is_request = False
     messages: ClassVar[dict[int, ClientMessageType]] = {kind.number: kind for kind in client_table.RESPONSES}
     fields_desc: ClassVar[list[AnyField]] = [
-        TypeNumber(_HEAD["type"], names={kind.number: kind.name for kind in client_table.RESPONSES}),
-        TypeNumber(_HEAD["schema"]),
+        integer(TypeNumber, _HEAD["type"], names={kind.number: kind.name for kind in client_table.RESPONSES}),
+        integer(TypeNumber, _HEAD["schema"]),
         *_parts(client_table.RESPONSES),
     ]
 

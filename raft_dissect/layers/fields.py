@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from scapy.compat import bytes_encode
 from scapy.fields import ConditionalField, EnumField, Field, FlagsField, PacketListField
@@ -17,6 +17,9 @@ if TYPE_CHECKING:
     from raft_dissect.layers.structure import Element, Structure
 
 _FORMATS = {1: "<B", 2: "<H", 4: "<I", 8: "<Q"}
+INTEGER_NAMES = {1: "Byte", 2: "LEShort", 4: "LEInt", 8: "LELong"}
+"""Scapy's names for little-endian integers, by size in bytes."""
+F = TypeVar("F")
 _SHOWN = 32
 """Maximum bytes of entry or snapshot data that show() prints."""
 MAX_ELEMENTS = 1 << 16
@@ -39,6 +42,11 @@ class _Absent:
 
 
 ABSENT = _Absent()
+
+
+def named(base: type[F], name: str) -> type[F]:
+    """Return a subclass that differs only in its name, because ls() shows nothing else of a field's type."""
+    return type(name, (base,), {"__slots__": []})
 
 
 def _pack(name: str, number: int, width: int) -> bytes:
@@ -121,7 +129,7 @@ class Bits(FlagsField):
         return s[width:], self.m2i(pkt, int.from_bytes(s[:width], "little"))
 
 
-class Blob(Field[Any, bytes]):
+class BytesField(Field[Any, bytes]):
     """All remaining bytes. If the value is None, it is computed from the rest of the packet."""
 
     __slots__ = ["compute"]
@@ -159,7 +167,7 @@ class Blob(Field[Any, bytes]):
         return None
 
 
-class Text(Blob):
+class TextField(BytesField):
     """Text up to a NUL byte. The NUL belongs to the padding field that follows."""
 
     def getfield(self, pkt: Packet, s: bytes) -> tuple[bytes, Any]:  # noqa: ARG002 - Scapy's signature
@@ -168,7 +176,7 @@ class Text(Blob):
         return s[len(text) :], text
 
 
-class TerminatedText(Blob):
+class TextNullField(BytesField):
     """NUL-terminated text. The NUL byte is not part of the value."""
 
     def addfield(self, pkt: Packet, s: bytes, val: Any) -> bytes:
@@ -181,7 +189,7 @@ class TerminatedText(Blob):
         return (rest, text) if nul else (s, ABSENT)
 
 
-class UnusedField(Blob):
+class UnusedField(BytesField):
     """Unused bytes, sized by the wire table."""
 
     def __init__(self, field: table.Field, name: str) -> None:
@@ -197,7 +205,7 @@ class UnusedField(Blob):
         return x.hex() if isinstance(x, bytes) else super().i2repr(pkt, x)
 
 
-class Content(Blob):
+class ContentField(BytesField):
     """Bytes that may hold a nested structure, in which case the value is a packet."""
 
     holds_packets = 1
@@ -208,7 +216,7 @@ class Content(Blob):
         return None if isinstance(self.default, Packet) else RandBin()
 
 
-class Several(PacketListField):
+class ListField(PacketListField):
     """A counted list of structures. If the data is truncated, the list has fewer items than the count."""
 
     __slots__ = ["count", "element"]
@@ -265,7 +273,7 @@ class LayoutField(Field[Any, bytes]):
         return None
 
 
-class OptionalField(ConditionalField):
+class ConditionalPart(ConditionalField):
     """A field that can be absent: not in the layout, not captured, or set to None to omit it.
 
     An absent field is stored as ABSENT in the packet's `fields`, and attribute access returns None.
@@ -288,7 +296,7 @@ class OptionalField(ConditionalField):
         return self.fld.getfield(pkt, s)
 
 
-class Leftover(OptionalField):
+class ConditionalLeftover(ConditionalPart):
     """Bytes that show() prints only if they are present and not all zero."""
 
     def _is_present(self, pkt: Any) -> bool:
@@ -304,18 +312,29 @@ class Leftover(OptionalField):
         return s if val is ABSENT else self.fld.addfield(pkt, s, val)
 
 
+def integer(base: type[Integer], field: table.Field, names: dict[int, str] | None = None, **options: Any) -> Integer:
+    """Return an integer field that ls() shows like Scapy's own, such as LELongField or ByteEnumField."""
+    name = f"{INTEGER_NAMES[field.size]}{'Enum' if names else ''}Field"
+    return named(base, name)(field, names=names, **options)
+
+
+def unused(field: table.Field, name: str) -> UnusedField:
+    """Return a field of unused bytes that ls() shows with its size."""
+    return named(UnusedField, f"Unused{field.size}ByteField")(field, name)
+
+
 def part(
     field: table.Field,
     *,
     names: dict[int, str] | None = None,
     default: int | None = None,
     compute: Callable[[Structure], int] | None = None,
-) -> OptionalField:
+) -> ConditionalPart:
     """Return the Scapy field for a fixed-size field of the wire table."""
     if field.kind == "bits":
-        return OptionalField(Bits(field))
+        return ConditionalPart(named(Bits, f"{INTEGER_NAMES[field.size]}FlagsField")(field))
     if field.kind == "unused":
-        return OptionalField(UnusedField(field, field.name))
+        return ConditionalPart(unused(field, field.name))
     if field.kind == "boolean":
         names = YES_NO
-    return OptionalField(Integer(field, names=names, default=default, compute=compute))
+    return ConditionalPart(integer(Integer, field, names, default=default, compute=compute))

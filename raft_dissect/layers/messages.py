@@ -6,15 +6,16 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from raft_dissect.layers.base import PREAMBLE, RaftMessage
 from raft_dissect.layers.fields import (
-    Blob,
-    Content,
+    BytesField,
+    ConditionalLeftover,
+    ConditionalPart,
+    ContentField,
     LayoutField,
-    Leftover,
-    OptionalField,
-    Several,
+    ListField,
     TypeNumber,
-    UnusedField,
+    integer,
     part,
+    unused,
 )
 from raft_dissect.layers.routes import may_be_result
 from raft_dissect.layers.structure import Configuration, Entry, Structure, as_configuration, by_name
@@ -28,8 +29,8 @@ if TYPE_CHECKING:
 _VOTE, _APPEND = b"vote", b"append"
 
 
-def _reserved(name: str) -> OptionalField:
-    return Leftover(UnusedField(PREAMBLE[name], name))
+def _reserved(name: str) -> ConditionalPart:
+    return ConditionalLeftover(unused(PREAMBLE[name], name))
 
 
 def _fields(number: int, *special: AnyField, payload: tuple[AnyField, ...] = ()) -> list[AnyField]:
@@ -40,14 +41,14 @@ def _fields(number: int, *special: AnyField, payload: tuple[AnyField, ...] = ())
         # The newest form is applied last, so random values get its field sizes.
         found.update(by_name(form.fields))
     return [
-        OptionalField(TypeNumber(PREAMBLE["type"], names=table.MESSAGE_NAMES, default=number)),
+        ConditionalPart(integer(TypeNumber, PREAMBLE["type"], names=table.MESSAGE_NAMES, default=number)),
         _reserved("preamble_reserved1"),
         part(PREAMBLE["version"], compute=lambda packet: packet.form.version),
         _reserved("preamble_reserved2"),
         part(PREAMBLE["header_length"], compute=lambda packet: len(packet.header())),
         LayoutField(),
         *(known.get(name) or part(field) for name, field in found.items()),
-        Leftover(Blob("extra")),
+        ConditionalLeftover(BytesField("extra")),
         *payload,
     ]
 
@@ -119,8 +120,8 @@ class AppendEntries(RaftMessage):
     fields_desc: ClassVar[list[AnyField]] = _fields(
         table.APPEND_ENTRIES,
         part(_HEARTBEAT["n_entries"], compute=_n_entries),
-        Several("entries", Entry, lambda packet: packet.value("n_entries")),
-        payload=(Leftover(Blob("data", None, _contents)),),
+        ListField("entries", Entry, lambda packet: packet.value("n_entries")),
+        payload=(ConditionalLeftover(BytesField("data", None, _contents)),),
     )
 
     def ends_in(self, name: str) -> bool:
@@ -193,7 +194,7 @@ class AppendEntriesResult(RaftMessage):
         return f"{super().line()} {rejected}last {self.shown('last_log_index')}"
 
 
-class _Configuration(Content):
+class ConfigurationField(ContentField):
     """A configuration whose size is given by `conf_length`."""
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, Any]:
@@ -217,9 +218,9 @@ class InstallSnapshot(RaftMessage):
     fields_desc: ClassVar[list[AnyField]] = _fields(
         table.INSTALL_SNAPSHOT,
         part(_SNAPSHOT["conf_length"], compute=lambda packet: packet.built_length("configuration")),
-        OptionalField(_Configuration("configuration", Configuration())),
+        ConditionalPart(ConfigurationField("configuration", Configuration())),
         part(_SNAPSHOT["data_length"], compute=lambda packet: packet.built_length("data")),
-        payload=(Content("data", b""),),
+        payload=(ContentField("data", b""),),
     )
 
     def ends_in(self, name: str) -> bool:

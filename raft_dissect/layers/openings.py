@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from scapy.config import conf
 
 from raft_dissect.layers.base import Raft
-from raft_dissect.layers.fields import Blob, OptionalField, Text, TypeNumber, part
+from raft_dissect.layers.fields import BytesField, ConditionalPart, TextField, TypeNumber, integer, part
 from raft_dissect.layers.structure import Structure, by_name
 from raft_dissect.wire import table
 
@@ -22,9 +22,9 @@ _ADDRESS = "127.0.0.1:9001"
 """The default address. A handshake without an address is invalid."""
 
 
-def _kind(field: table.Field, **options: Any) -> OptionalField:
+def _kind(field: table.Field, **options: Any) -> ConditionalPart:
     """Return a field that identifies the kind of handshake, and that fuzz() therefore leaves unchanged."""
-    return OptionalField(TypeNumber(field, **options))
+    return ConditionalPart(integer(TypeNumber, field, **options))
 
 
 def _padding(packet: Structure) -> bytes:
@@ -65,8 +65,8 @@ class RaftHandshake(_Handshake):
         _kind(sizes["protocol"]),
         part(sizes["id"]),
         part(sizes["address_length"], compute=_address_length),
-        OptionalField(Text("address", _ADDRESS)),
-        OptionalField(Blob("padding", None, _padding)),
+        ConditionalPart(TextField("address", _ADDRESS)),
+        ConditionalPart(BytesField("padding", None, _padding)),
     ]
 
     def announced_length(self) -> int:
@@ -89,8 +89,8 @@ class DqliteHandshake(_Handshake):
         _kind(sizes["schema"]),
         part(sizes["extra"]),
         part(sizes["id"]),
-        OptionalField(Text("address", _ADDRESS)),
-        OptionalField(Blob("padding", None, _padding)),
+        ConditionalPart(TextField("address", _ADDRESS)),
+        ConditionalPart(BytesField("padding", None, _padding)),
     ]
 
     def announced_length(self) -> int:
@@ -110,7 +110,7 @@ class DqliteClient(Raft):
         _kind(sizes["type"], names=table.DQLITE_REQUESTS),
         _kind(sizes["schema"]),
         _kind(sizes["extra"]),
-        OptionalField(Blob("body", bytes(8))),
+        ConditionalPart(BytesField("body", bytes(8))),
     ]
 
     def do_dissect(self, s: bytes) -> bytes:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from scapy.fields import RawVal
+from scapy.config import conf
+from scapy.fields import ConditionalField, RawVal
 from scapy.packet import Packet
+from scapy.themes import AnsiColorTheme
 from scapy.volatile import VolatileValue
 
 from raft_dissect import wire
-from raft_dissect.layers.fields import ABSENT, Blob, Content, OptionalField, Several, TerminatedText, part
+from raft_dissect.layers.fields import ABSENT, BytesField, ConditionalPart, ContentField, ListField, TextNullField, part
 from raft_dissect.util.escape import visible
 from raft_dissect.wire import table
 
@@ -17,6 +19,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from scapy.fields import AnyField
+
+_NAME_COLUMN = 10
+"""The width to which Scapy pads field names."""
 
 
 def by_name(fields: Iterable[table.Field]) -> dict[str, table.Field]:
@@ -71,6 +76,24 @@ class Structure(Packet):
         """Scapy's hook: freeze the random values first, so that computed lengths match the bytes that are written."""
         return Packet.self_build(_settled(self) if _is_random(self) else self)
 
+    def _show_or_dump(
+        self, dump: bool = False, indent: int = 3, lvl: str = "", label_lvl: str = "", first_call: bool = True
+    ) -> str | None:
+        """Scapy's hook for show(): align the values, also after names that are longer than Scapy's column."""
+        text = super()._show_or_dump(dump, indent, lvl, label_lvl, first_call=False) or ""
+        theme = AnsiColorTheme() if dump else conf.color_theme
+        shown = [f for f in self.fields_desc if not isinstance(f, ConditionalField) or f._evalcond(self)]
+        width = max(_NAME_COLUMN, *(len(field.name) + 1 for field in shown), 0)
+        for field in shown:
+            name = (theme.emph_field_name if field in conf.emph else theme.field_name)(field.name)
+            start, equals = f"\n{label_lvl}{lvl}  {name}", theme.punct("=")
+            old, new = (" " * (column - len(field.name)) for column in (_NAME_COLUMN, width))
+            text = text.replace(start + old + equals, start + new + equals, 1)
+        if first_call and not dump:
+            print(text)
+            return None
+        return text
+
     def value(self, name: str) -> Any:
         """Return a field's value, or None if it is absent. Unlike attribute access, this never searches the payload."""
         found = self.getfieldval(name) if name in self.fieldtype and self.has(name) else None
@@ -111,7 +134,7 @@ def _is_random(value: Any) -> bool:
 def _settled(value: Any) -> Any:
     """Return `value` with each volatile value replaced by a fixed one."""
     if isinstance(value, Structure):
-        fixed = next(iter(value))
+        fixed = next(Packet.__iter__(value))
         fixed.fields = {field.name: _settled(fixed.getfieldval(field.name)) for field in fixed.fields_desc}
         return fixed
     if isinstance(value, VolatileValue):
@@ -143,7 +166,7 @@ class Server(Element):
     sizes = by_name(table.SERVER)
     fields_desc: ClassVar[list[AnyField]] = [
         part(sizes["id"]),
-        OptionalField(TerminatedText("address")),
+        ConditionalPart(TextNullField("address")),
         part(sizes["role"], names=table.ROLES, default=1),
     ]
 
@@ -171,8 +194,8 @@ class Configuration(Inner):
     fields_desc: ClassVar[list[AnyField]] = [
         part(sizes["format"]),
         part(sizes["n_servers"], compute=lambda packet: len(packet.getfieldval("servers"))),
-        Several("servers", Server, lambda packet: packet.value("n_servers")),
-        OptionalField(Blob("padding", None, _padding)),
+        ListField("servers", Server, lambda packet: packet.value("n_servers")),
+        ConditionalPart(BytesField("padding", None, _padding)),
     ]
 
     def mysummary(self) -> str:
@@ -204,7 +227,7 @@ class Entry(Element):
         part(sizes["type"], names=table.ENTRY_TYPES, default=1),
         part(sizes["unused"]),
         part(sizes["size"], compute=lambda packet: len(packet.content())),
-        Content("data", b""),
+        ContentField("data", b""),
     ]
 
     @classmethod

@@ -423,6 +423,8 @@ REQUEST_VOTE_RESULT = 4
 INSTALL_SNAPSHOT = 5
 TIMEOUT_NOW = 6
 
+HANDSHAKE_ADDRESS_AT = 24
+"""Offset of the address in either kind of handshake."""
 PREAMBLE_LENGTH = sum(field.size for field in PREAMBLE)
 ENTRY_LENGTH = sum(field.size for field in ENTRY)
 MAX_HEADER_LENGTH = 16 * 1024 * 1024

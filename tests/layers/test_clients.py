@@ -38,7 +38,7 @@ def test_a_statement_takes_python_values_and_can_be_changed() -> None:
     request = DqliteRequest(type="EXEC_SQL", sql="INSERT INTO t VALUES (?, ?)", parameters=["a", 1])
     again = DqliteRequest(bytes(request))
     assert again.summary() == "DqliteRequest EXEC_SQL INSERT INTO t VALUES (?, ?)"
-    assert "parameters= ['a', 1]" in again.show(dump=True)
+    assert "parameters = ['a', 1]" in again.show(dump=True)
     again.sql = "SELECT ?, ?"
     assert DqliteRequest(bytes(again)).sql == "SELECT ?, ?"
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import pickle
+import re
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -44,7 +45,7 @@ def strict_scapy() -> Iterator[None]:
 
 
 def shown(packet: Packet) -> str:
-    return str(packet.show(dump=True))
+    return re.sub(" +=", " =", str(packet.show(dump=True)))
 
 
 def class_of(vector: Vector) -> type[Packet]:
@@ -181,7 +182,7 @@ def test_a_dqlite_client_is_distinguished_from_a_server() -> None:
     (vector,) = vectors.load("dqlite_client")
     packet = Raft(vector.data)
     assert type(packet) is DqliteClient
-    assert "type      = LEADER" in shown(packet)
+    assert "type = LEADER" in shown(packet)
     assert bytes(DqliteClient(type="LEADER", body=bytes(8))) == vector.data
 
 
@@ -200,7 +201,7 @@ def test_consecutive_messages_in_a_segment_become_layers(vector: Vector) -> None
 def test_a_reserved_type_is_shown_by_name_with_its_bytes(number: int) -> None:
     data = wire.encode_preamble(number, 0, 3) + b"abc"
     packet = layers.RaftMessage(data)
-    assert f"type      = {wire.MESSAGE_NAMES[number]}" in shown(packet)
+    assert f"type = {wire.MESSAGE_NAMES[number]}" in shown(packet)
     assert packet.extra == b"abc"
     assert packet.summary() == f"{wire.MESSAGE_NAMES[number]}, header of 3 bytes"
     assert bytes(packet) == data
@@ -210,21 +211,21 @@ def test_names_instead_of_numbers() -> None:
     vector = next(v for v in MESSAGES if v.name == "ae_3_mixed__c-0.18.0")
     text = shown(Raft(vector.data))
     for line in (
-        "type      = AppendEntries",
-        "type      = command",
-        "type      = barrier",
-        "type      = change",
-        "role      = voter",
-        "role      = standby",
-        "role      = spare",
-        "address   = b'127.0.0.1:9001'",
+        "type = AppendEntries",
+        "type = command",
+        "type = barrier",
+        "type = change",
+        "role = voter",
+        "role = standby",
+        "role = spare",
+        "address = b'127.0.0.1:9001'",
     ):
         assert line in text
     vote = next(v for v in MESSAGES if v.name == "rvr_prevote_cap__w-0.22.1")
     text = shown(Raft(vote.data))
-    assert "vote_granted= yes" in text
-    assert "flags     = pre_vote" in text
-    assert "layout    = w-0.20.0..w-0.22.1" in text
+    assert "vote_granted = yes" in text
+    assert "flags = pre_vote" in text
+    assert "layout = w-0.20.0..w-0.22.1" in text
 
 
 @pytest.mark.parametrize(
