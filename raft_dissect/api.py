@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raft_dissect.capture.running_time import RunningTime
 from raft_dissect.dissection import Dissection
+from raft_dissect.util.reprs import brief, counts
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
@@ -38,6 +39,9 @@ class Health(NamedTuple):
 
     If the capture contains no cluster, there is a single item whose state is `unknown`.
     """
+
+    def __repr__(self) -> str:
+        return brief(self, "state", **counts(self, "clusters"))
 
 
 def analyze(

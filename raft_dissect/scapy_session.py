@@ -16,6 +16,7 @@ from raft_dissect.layers.frames import Envelopes
 from raft_dissect.layers.pairing import Pairing
 from raft_dissect.layers.ports import checked
 from raft_dissect.streams import Engine
+from raft_dissect.util.reprs import brief
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Sequence
@@ -63,6 +64,9 @@ class RaftSession(DefaultSession):
         """The number of packets so far, per file or interface."""
         self._sources: WeakKeyDictionary[Any, int] = WeakKeyDictionary()
         """The sockets that have not ended, with the index of each."""
+
+    def __repr__(self) -> str:
+        return brief(self, ports=self._ports, packets=sum(self._frames))
 
     def recv(self, sock: SuperSocket) -> Iterator[Packet]:
         """Scapy's hook: read one packet from a socket, and yield the messages that it completes."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from raft_dissect.util.reprs import brief
 from raft_dissect.wire.releases import CANONICAL, COWSQL, DQLITE, Versions, layouts_of, layouts_of_some, listed
 from raft_dissect.wire.table import NOT_RELEASED
 
@@ -66,6 +67,9 @@ class Defect(NamedTuple):
         """A clause that names the affected and the fixed releases, for appending to a sentence."""
         fixed = f"fixed in {self.fixed}" if self.fixed else "not fixed yet"
         return f"in {self.releases}; {fixed}"
+
+    def __repr__(self) -> str:
+        return brief(self, "id", "title")
 
 
 class Explanation(NamedTuple):

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Literal, NamedTuple
 
+from raft_dissect.util.reprs import brief
+
 Severity = Literal["error", "warning", "note", "chat"]
 """Wireshark's expert-info levels.
 
@@ -45,3 +47,6 @@ class Rule(NamedTuple):
     def family(self) -> str:
         """The prefix of the id, such as EL."""
         return self.id.partition("-")[0]
+
+    def __repr__(self) -> str:
+        return brief(self, "id", "severity", "title")

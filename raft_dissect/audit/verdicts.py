@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from raft_dissect.util.reprs import brief, counts
+
 if TYPE_CHECKING:
     from raft_dissect.audit.defects import Explanation
     from raft_dissect.audit.rule import Rule, Severity
@@ -86,6 +88,9 @@ class AuditFinding(NamedTuple):
     `NO_DEFECT` if the messages rule out every known defect.
     """
 
+    def __repr__(self) -> str:
+        return brief(self, "severity", "verdict", rule=self.rule.id, frame=self.place.frame, message=self.message)
+
 
 class Tally(NamedTuple):
     """How often one rule passed, produced findings, or was skipped."""
@@ -108,6 +113,9 @@ class Tally(NamedTuple):
             dict(Counter(self.not_evaluated) + Counter(other.not_evaluated)),
         )
 
+    def __repr__(self) -> str:
+        return brief(self, rule=self.rule.id, held=self.held, violations=self.violations, suspects=self.suspects)
+
 
 class Verdicts(NamedTuple):
     """The result of an audit."""
@@ -124,3 +132,6 @@ class Verdicts(NamedTuple):
     def violations(self) -> tuple[AuditFinding, ...]:
         """The proven violations. A healthy cluster has none, although it has other findings, such as measurements."""
         return tuple(finding for finding in self.findings if finding.verdict == "violation")
+
+    def __repr__(self) -> str:
+        return brief(self, "clusters", "messages", **counts(self, "violations", "findings"))

@@ -10,6 +10,7 @@ from raft_dissect.capture.borrowed import BorrowedFile
 from raft_dissect.capture.deduplication import Deduplicator
 from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.source import STANDARD_INPUT, CaptureFile, is_pipe
+from raft_dissect.util.reprs import brief
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import CaptureProblem, Packet, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
@@ -84,6 +85,9 @@ class Capture:
         """The clock skews that were detected between the files."""
         self._items = sources[0].items() if len(sources) == 1 else self._merged()
         self._packets = _one_by_one(self._items)
+
+    def __repr__(self) -> str:
+        return brief(self, "files")
 
     @property
     def files(self) -> list[str]:

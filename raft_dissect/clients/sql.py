@@ -11,6 +11,8 @@ from enum import Enum
 from io import StringIO
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.util.reprs import brief, counts
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -61,6 +63,9 @@ class Sql(NamedTuple):
     """Whether the SQL inserts, updates or deletes rows."""
     writes: bool
     """Whether the SQL needs the write lock, because it changes rows, the schema or the database header."""
+
+    def __repr__(self) -> str:
+        return brief(self, "writes", "changes_rows", **counts(self, "statements"))
 
 
 def _words(text: str) -> frozenset[str]:

@@ -6,6 +6,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.clients.errors import without_values
+from raft_dissect.util.reprs import brief
 from raft_dissect.wire.client_table import BUSY, FAILURES, LEADERSHIP_LOST, NOT_LEADER, REQUEST_NUMBERS, primary_code
 from raft_dissect.wire.errors import MalformedError
 
@@ -39,6 +40,9 @@ class Failure(NamedTuple):
         if self.code in (NOT_LEADER, LEADERSHIP_LOST):  # SQLite's message for these is "disk I/O error"
             return FAILURES[self.code]
         return without_values(self.code, self.message, self.normal)
+
+    def __repr__(self) -> str:
+        return brief(self, "code")
 
 
 TransactionEnd = Literal["committed", "rolled_back", "leadership_lost", "connection_closed"]
@@ -89,6 +93,9 @@ class Transaction:
         Releasing this savepoint commits the transaction.
         """
 
+    def __repr__(self) -> str:
+        return brief(self, "number", "statements", "end")
+
     @property
     def seconds(self) -> float | None:
         """How long the transaction was open; None if it is still open, or if it began before the capture."""
@@ -118,6 +125,9 @@ class Holder(NamedTuple):
     def seconds(self, until: Place) -> float:
         """Return how long the lock had been held at `until`, in seconds."""
         return (min(until, self.until or until).time_ns - self.since.time_ns) / 1e9
+
+    def __repr__(self) -> str:
+        return brief(self, "stream", since_frame=self.since.frame)
 
 
 class Write(NamedTuple):
@@ -235,3 +245,6 @@ class Statement(NamedTuple):
         except MalformedError:
             return ()
         return values
+
+    def __repr__(self) -> str:
+        return brief(self, "outcome", "rows", "changes", "seconds", request=self.request.name, frame=self.begun.frame)

@@ -8,6 +8,7 @@ from raft_dissect.cluster import Clusters, Identities
 from raft_dissect.content.databases import Databases
 from raft_dissect.content.log import ReplicatedLog
 from raft_dissect.content.payloads import MAX_BUFFERED, Payloads
+from raft_dissect.util.reprs import brief, counts
 from raft_dissect.values import Message, StreamOpened
 
 if TYPE_CHECKING:
@@ -28,6 +29,9 @@ class Content(NamedTuple):
     missing: tuple[int, int] | None
     """The last range of committed indexes that was not fully captured and that no later snapshot covers, or None."""
     databases: tuple[Database, ...]
+
+    def __repr__(self) -> str:
+        return brief(self, "last_index", "missing", **counts(self, "databases"))
 
 
 class ContentBuilder:

@@ -7,6 +7,7 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.util.reprs import brief
 from raft_dissect.wire import MalformedError, sqlite
 from raft_dissect.wire.dqlite import COMMANDS, decode_command
 
@@ -49,6 +50,9 @@ class Database(NamedTuple):
             raise ValueError(f"pages of {self.name} are missing")
         unwritten = bytes(self.page_size)
         return (self.pages.get(number, unwritten) for number in range(1, self.n_pages + 1))
+
+    def __repr__(self) -> str:
+        return brief(self, "name", "n_pages", "page_size", "is_whole")
 
 
 class Databases:

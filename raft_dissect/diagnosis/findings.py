@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.diagnosis.words import capital
 from raft_dissect.util.references import Text, joined, template_of
+from raft_dissect.util.reprs import brief
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -95,6 +96,9 @@ class Effect(NamedTuple):
     detail: str = ""
     action: str = ""
 
+    def __repr__(self) -> str:
+        return brief(self, "severity", "kind", "summary")
+
 
 class Finding(NamedTuple):
     """One fault in the cluster, or one limitation of the capture."""
@@ -152,6 +156,9 @@ class Finding(NamedTuple):
             detail=Text(description.detail),
             action=Text(advice.action),
         )
+
+    def __repr__(self) -> str:
+        return brief(self, "severity", "kind", "summary")
 
 
 def last_end(faults: Iterable[LinkFault]) -> Place | None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from raft_dissect.util.reprs import brief, counts
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -72,6 +74,9 @@ class DiskFinding(NamedTuple):
     @property
     def severity(self) -> Severity:
         return KINDS[self.kind].severity
+
+    def __repr__(self) -> str:
+        return brief(self, "kind", "text")
 
 
 class Prediction(NamedTuple):
@@ -146,6 +151,9 @@ class DirectoryReport(NamedTuple):
     findings: tuple[DiskFinding, ...]
     """Most severe first."""
 
+    def __repr__(self) -> str:
+        return brief(self, "path", "state", "will_start", "term", "last_index", **counts(self, "findings"))
+
 
 class Divergence(NamedTuple):
     """The point from which a log differs from the newest one."""
@@ -168,3 +176,6 @@ class DiskReport(NamedTuple):
     divergences: tuple[Divergence, ...]
     findings: tuple[DiskFinding, ...]
     """The findings of the comparison."""
+
+    def __repr__(self) -> str:
+        return brief(self, "state", **counts(self, "directories", "findings"))

@@ -15,6 +15,7 @@ from raft_dissect.streams import Engine
 from raft_dissect.streams.wrappers import wrappers
 from raft_dissect.util.addresses import split
 from raft_dissect.util.bounded import put
+from raft_dissect.util.reprs import brief
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import (
     CaptureProblem,
@@ -130,6 +131,9 @@ class Dissection:
         self._read_ahead_ns = NEVER_NS
         self._begun = False
         self._nothing = MessageBatch.of([])  # the result of most ticks
+
+    def __repr__(self) -> str:
+        return brief(self, "files", packets=self.statistics.packets)
 
     @property
     def capture(self) -> Capture | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from raft_dissect.util.addresses import is_place
+from raft_dissect.util.reprs import brief
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -332,3 +333,6 @@ class ClusterEvent(NamedTuple):
     """The zero-based index of the cluster, in order of appearance."""
     superseded_by: str | None = None
     """For `finding_ended`: the kind of the finding that explains the fault better. None if the fault is over."""
+
+    def __repr__(self) -> str:
+        return brief(self, "kind", "cluster", frame=self.place.frame, fact=self.fact)

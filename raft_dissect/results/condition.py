@@ -17,6 +17,7 @@ from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.results.members import MemberState, member_states, slow_store_seconds
 from raft_dissect.util.addresses import split
 from raft_dissect.util.references import Text, joined
+from raft_dissect.util.reprs import brief, counts
 from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
@@ -87,6 +88,9 @@ class Condition(NamedTuple):
     """If the state describes only one member: that member."""
     statement: str = ""
     """With `local`: what that member does. Otherwise, why no leader is named although the state is `degraded`."""
+
+    def __repr__(self) -> str:
+        return brief(self, "state", "leader", "term", "reason", **counts(self, "findings"))
 
 
 def conditions(report: Report, ports: Collection[int] = (), least: int = USUAL_VOTERS) -> tuple[Condition, ...]:

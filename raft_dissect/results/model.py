@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.util.reprs import brief, counts
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -53,6 +55,9 @@ class CaptureFacts(NamedTuple):
     ports: tuple[int, ...] = ()
     """The ports that are known to carry Raft, as given or as a recording lists them."""
 
+    def __repr__(self) -> str:
+        return brief(self, "files", "packets", "messages", **counts(self, "diagnostics"))
+
 
 class Report(NamedTuple):
     """The result of `analyze`."""
@@ -77,3 +82,11 @@ class Report(NamedTuple):
     def root_causes(self) -> tuple[Finding, ...]:
         """The findings that no other finding explains, most severe first."""
         return tuple(finding for finding in self.findings if finding.caused_by is None)
+
+    def __repr__(self) -> str:
+        return brief(
+            self,
+            packets=self.capture.packets,
+            clusters=len(self.all_clusters),
+            findings=[finding.kind for finding in self.findings],
+        )

@@ -33,6 +33,7 @@ from raft_dissect.streams.segments import (
 )
 from raft_dissect.streams.statistics import Statistics
 from raft_dissect.streams.transport import Transport
+from raft_dissect.util.reprs import brief
 from raft_dissect.values import STREAM_KINDS, Arrival, Diagnostic, Place, Stream
 from raft_dissect.values.batches import MessageBatch
 from raft_dissect.wire import LAYOUTS
@@ -149,6 +150,9 @@ class Engine:
         self._has_process = False
         self._within_payloads: list[Direction] | None = None
         """The directions inside a payload, or None after a packet or timer. Idle ticks need not scan for them."""
+
+    def __repr__(self) -> str:
+        return brief(self, packets=self.statistics.packets)
 
     def sample(self, room: int) -> None:
         """Keep the payloads of the next messages with new entries, up to the given total number of bytes."""

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 
+from raft_dissect.util.reprs import brief
+
 
 class Statistics:
     """Counts of what an engine has processed, which show how much of the traffic was understood."""
@@ -42,6 +44,9 @@ class Statistics:
         """TLS connections by destination port."""
         self.raft_ports: set[int] = set()
         """The destination ports of Raft connections."""
+
+    def __repr__(self) -> str:
+        return brief(self, "packets", "bytes", "gaps", "malformed")
 
     def reset(self) -> None:
         """Reset all counters."""

@@ -6,6 +6,8 @@ from array import array
 from itertools import accumulate
 from typing import TYPE_CHECKING, NamedTuple, cast
 
+from raft_dissect.util.reprs import brief
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -100,6 +102,9 @@ class Histogram:
         self._lowest = _MORE
         self._highest = 0
         self.samples = 0
+
+    def __repr__(self) -> str:
+        return brief(self, "samples")
 
     def add(self, value: int, times: int = 1) -> None:
         value = max(value, 0)

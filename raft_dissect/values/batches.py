@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, TypeVar, cast
 from zlib import crc32
 
 from raft_dissect import wire
+from raft_dissect.util.reprs import brief, counts
 from raft_dissect.values.messages import Message, Packet, Place
 from raft_dissect.wire import table
 
@@ -244,6 +245,9 @@ class MessageBatch:
         self.word2 = column(room, "Q")
         self.word3 = column(room, "Q")
         self.word4 = column(room, "Q")
+
+    def __repr__(self) -> str:
+        return brief(self, "rows", **counts(self, "others"))
 
     @staticmethod
     def of(events: Sequence[Event]) -> MessageBatch:

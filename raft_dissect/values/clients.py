@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from raft_dissect.util.reprs import brief
 from raft_dissect.wire import client_codec
 from raft_dissect.wire.client_table import FAILURE, REQUESTS, RESPONSES
 
@@ -56,6 +57,9 @@ class ClientMessage:
         self.tail = b""
         """If `missing` is not zero, the captured part of the last 8 bytes of the body."""
         self._fields: dict[str, Any] | None = None
+
+    def __repr__(self) -> str:
+        return brief(self, "name", "is_request", frame=self.place.frame, bytes=len(self.body))
 
     @property
     def name(self) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from raft_dissect.util.reprs import brief, counts
 from raft_dissect.values.members import Member  # noqa: TC001 - `capture/host_records.py` evaluates the annotations
 
 if TYPE_CHECKING:
@@ -138,6 +139,9 @@ class HostFacts(NamedTuple):
     def lasting(self) -> HostFacts:
         """Return only the member list, which a long recording repeats in each file."""
         return HostFacts(self.members, self.configuration_index)
+
+    def __repr__(self) -> str:
+        return brief(self, "own", "term", "is_damaged", **counts(self, "members"))
 
 
 class Inspection(NamedTuple):

@@ -6,6 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.util.addresses import split
+from raft_dissect.util.reprs import brief, counts
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -43,6 +44,9 @@ class MemberList(NamedTuple):
     """The packet that completed the response; None for a list that the user supplied."""
     responder: Endpoint | None = None
     """The server that sent the response; None for a list that the user supplied."""
+
+    def __repr__(self) -> str:
+        return brief(self, "responder", **counts(self, "members"))
 
 
 def member_names(members: Sequence[Member]) -> dict[Member, str]:

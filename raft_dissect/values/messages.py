@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect import wire
 from raft_dissect.util.percentiles import Histogram
+from raft_dissect.util.reprs import brief
 from raft_dissect.values.members import MemberList
 
 if TYPE_CHECKING:
@@ -39,6 +40,9 @@ class Packet(NamedTuple):
     """Frame number within its file, 1-based as in Wireshark."""
     file: int = 0
     """Index of the file within the capture's list of files."""
+
+    def __repr__(self) -> str:
+        return brief(self, "frame", "time_ns", "link_type", bytes=len(self.data))
 
 
 class CaptureProblem(NamedTuple):
@@ -209,6 +213,9 @@ class Stream:
         Such a stream has no real ACKs, retransmissions, windows or round-trip times. The flag is cleared once packets
         from an interface are matched to the connection.
         """
+
+    def __repr__(self) -> str:
+        return brief(self, "number", "source", "destination")
 
     def __reduce__(self) -> tuple[object, ...]:
         """Pickle without `observed` and `round_trips`, which are working state and reference the whole capture."""
@@ -445,6 +452,11 @@ class Message:
         self._decoded: wire.Header | None = None
         self._fields: dict[str, int] | None = None
 
+    def __repr__(self) -> str:
+        stream = self.stream
+        where = {"frame": self.place.frame, "source": stream.source, "destination": stream.destination}
+        return brief(self, "name", term=self.fields.get("term"), **where, partial=self.partial or None)
+
     @property
     def type(self) -> int:
         """The message type number from the preamble."""
@@ -580,6 +592,9 @@ class Diagnostic(NamedTuple):
     """For `gap`: the surrounding packets, and what was lost."""
     malformed: Malformed | None = None
     """For `malformed`: the part that is malformed."""
+
+    def __repr__(self) -> str:
+        return brief(self, "kind", "size", frame=self.place.frame, detail=self.detail)
 
 
 Event = Message | Diagnostic | StreamOpened | StreamClosed | TransportEvent | HostNotice | ProcessEvent | MemberList

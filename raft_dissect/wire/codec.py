@@ -8,6 +8,7 @@ from itertools import starmap
 from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.util.reprs import brief, counts
 from raft_dissect.wire import table
 from raft_dissect.wire.configuration import ConfigurationServer, decode_configuration, encode_configuration
 from raft_dissect.wire.errors import MalformedError
@@ -61,6 +62,9 @@ class Header(NamedTuple):
     """Payload size in bytes; None if the header fields that determine it were not captured."""
     dialect: Dialect | None = None
     """The preamble dialect; None if both dialects would produce the same bytes."""
+
+    def __repr__(self) -> str:
+        return brief(self, "payload_length", **counts(self, "entries"), **self.fields)
 
 
 class DecodedMessage(NamedTuple):

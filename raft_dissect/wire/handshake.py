@@ -6,6 +6,7 @@ import struct
 from functools import lru_cache
 from typing import Literal, NamedTuple
 
+from raft_dissect.util.reprs import brief
 from raft_dissect.wire import table
 from raft_dissect.wire.configuration import pad, text_of
 
@@ -39,6 +40,9 @@ class Handshake(NamedTuple):
 
     It holds the sender's uninitialized memory.
     """
+
+    def __repr__(self) -> str:
+        return brief(self, "kind", "id", "address")
 
 
 class Opening(NamedTuple):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pickle
-import re
 import subprocess
 import sys
 from typing import TYPE_CHECKING, Any
@@ -98,12 +97,17 @@ def test_health_gives_the_state_at_the_end() -> None:
     assert raft_dissect.health(PCAPS / FILE, ports=[1]).state == "unknown"
 
 
+def spelled_out(value: object) -> object:
+    """Streams and messages do not compare equal to their copies, so their `repr` stands in for them."""
+    return (type(value), *map(spelled_out, value)) if isinstance(value, tuple) else repr(value)
+
+
 @pytest.mark.parametrize("name", ["analyze", "health", "events", "audit", "databases"])
 @pytest.mark.parametrize("file", ["s1-snaplen96-canon-0.18.1.pcap", "dq1-dqlite-1.18.6.pcap"])
 def test_results_can_be_pickled(name: str, file: str) -> None:
     result = getattr(raft_dissect.api, name)(PCAPS / file)
     copied = pickle.loads(pickle.dumps(result))
-    assert re.sub(" at 0x\\w+", "", repr(copied)) == re.sub(" at 0x\\w+", "", repr(result))
+    assert spelled_out(copied) == spelled_out(result)
 
 
 def test_messages_and_statements_can_be_pickled() -> None:

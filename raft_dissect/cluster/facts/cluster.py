@@ -32,6 +32,7 @@ from raft_dissect.cluster.facts.replication import (
 from raft_dissect.cluster.facts.servers import Incompatibility, ServerFact, ServerName, TwoHosts
 from raft_dissect.cluster.leadership.timeouts import C_RAFT
 from raft_dissect.cluster.timing import Timing, timing
+from raft_dissect.util.reprs import brief, counts
 from raft_dissect.values import Place
 
 
@@ -179,3 +180,6 @@ class ClusterFacts(NamedTuple):
             if server.releases:
                 releases.setdefault(server.releases, []).append(server.name)
         return releases
+
+    def __repr__(self) -> str:
+        return brief(self, "estimated", **counts(self, "servers", "leaders", "elections", "absences"))

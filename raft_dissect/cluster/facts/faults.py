@@ -3,6 +3,7 @@
 from typing import Literal, NamedTuple
 
 from raft_dissect.cluster.facts.servers import ServerName
+from raft_dissect.util.reprs import brief
 from raft_dissect.values import Place
 
 AbsenceKind = Literal["down", "gone", "hung", "cut_off", "unresponsive"]
@@ -58,6 +59,9 @@ class Absence(NamedTuple):
     def overlaps(self, first: Place, last: Place) -> bool:
         """Whether the server was missing at any time from `first` to `last`."""
         return self.begun.time_ns <= last.time_ns and (self.ended is None or self.ended.time_ns >= first.time_ns)
+
+    def __repr__(self) -> str:
+        return brief(self, "server", "kind", frame=self.place.frame)
 
 
 class LinkFault(NamedTuple):

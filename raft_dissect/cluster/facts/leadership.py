@@ -6,6 +6,7 @@ from operator import attrgetter
 from typing import Literal, NamedTuple
 
 from raft_dissect.cluster.facts.servers import ServerName
+from raft_dissect.util.reprs import brief
 from raft_dissect.values import Place
 
 TermCause = Literal["election", "vote_request", "append_entries", "result", "snapshot", "restart", "unknown"]
@@ -159,6 +160,9 @@ class Election(NamedTuple):
     """TCP retransmissions from the previous leader to the candidate during `silent_seconds`."""
     last: Place | None = None
     """The last response, or the winner's first message as leader."""
+
+    def __repr__(self) -> str:
+        return brief(self, "term", "candidate", "pre_vote", "outcome", "seconds")
 
 
 class Rejection(NamedTuple):

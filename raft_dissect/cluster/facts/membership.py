@@ -4,6 +4,7 @@ from typing import Literal, NamedTuple
 
 from raft_dissect import wire
 from raft_dissect.cluster.facts.servers import ServerName
+from raft_dissect.util.reprs import brief, counts
 from raft_dissect.values import Place
 
 ConfigurationChange = Literal["bootstrap", "added", "promoted", "demoted", "removed", "several"]
@@ -25,6 +26,9 @@ class ConfigurationFact(NamedTuple):
     """True if it was committed, False if another entry was committed at its index, None if unknown."""
     decided_at: Place | None = None
     """The first packet that proves the commit or the rollback."""
+
+    def __repr__(self) -> str:
+        return brief(self, "conf_index", "term", "change", "committed", **counts(self, "servers"))
 
 
 class AddressChange(NamedTuple):

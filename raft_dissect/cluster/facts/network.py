@@ -4,6 +4,7 @@ from typing import Literal, NamedTuple
 
 from raft_dissect.cluster.facts.servers import ServerName
 from raft_dissect.util.percentiles import Spread
+from raft_dissect.util.reprs import brief
 from raft_dissect.values import Place
 
 PathEventKind = Literal["opened", "refused", "unanswered", "reset", "closed", "retransmissions", "zero_window"]
@@ -76,6 +77,9 @@ class PathFact(NamedTuple):
         """Return the streams that closed immediately, as happens at a proxy whose backend is not running."""
         return {stream for stream, seconds in self.lives().items() if seconds <= _BRIEF_SECONDS}
 
+    def __repr__(self) -> str:
+        return brief(self, "sender", "receiver", "opened", "refused", "segments", "retransmissions")
+
 
 class Unreached(NamedTuple):
     """A period in which one server could not reach another.
@@ -119,6 +123,9 @@ class Unreached(NamedTuple):
     """The attempts that packets show."""
     traced: int = 0
     """The attempts that a traced process shows. Packets can show the same ones, so `times` is the larger count."""
+
+    def __repr__(self) -> str:
+        return brief(self, "sender", "receiver", "kind", "address", "times")
 
 
 class Rebinding(NamedTuple):
@@ -167,6 +174,9 @@ class Rebinding(NamedTuple):
     def is_taken(self) -> bool:
         """Whether another host has the address, rather than none."""
         return self.basis in ("new_mac", "two_macs", "peer_mac")
+
+    def __repr__(self) -> str:
+        return brief(self, "server", "host", "basis", "is_proven")
 
 
 class Traffic(NamedTuple):

@@ -5,6 +5,7 @@ from typing import Literal, NamedTuple
 
 from raft_dissect.cluster.facts.servers import ServerName
 from raft_dissect.util.percentiles import Spread
+from raft_dissect.util.reprs import brief
 from raft_dissect.values import Place
 
 SnapshotOutcome = Literal["installed", "already_had", "refused", "cut", "unanswered", "in_progress"]
@@ -156,6 +157,9 @@ class ReplicationFact(NamedTuple):
     def responded(self) -> bool:
         """Whether any response was captured. A follower that is far behind answers only uncaptured requests."""
         return bool(self.answered or self.lag)
+
+    def __repr__(self) -> str:
+        return brief(self, "leader", "follower", "requests", "answered", "entries")
 
 
 class Backlog(NamedTuple):

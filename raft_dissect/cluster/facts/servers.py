@@ -2,6 +2,7 @@
 
 from typing import Literal, NamedTuple
 
+from raft_dissect.util.reprs import brief
 from raft_dissect.values import Place
 
 ServerName = int | str
@@ -39,6 +40,9 @@ class ServerFact(NamedTuple):
     def id(self) -> int | None:
         """The server's id; None if it is unknown."""
         return self.name if isinstance(self.name, int) else None
+
+    def __repr__(self) -> str:
+        return brief(self, "name", "addresses", "roles", "family")
 
 
 class TwoHosts(NamedTuple):

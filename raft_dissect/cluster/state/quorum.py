@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.util.quorum import majority
+from raft_dissect.util.reprs import brief, counts
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -74,6 +75,9 @@ class Quorum(NamedTuple):
             self.all_vote and self.shows_all and not self.unseen and (self.sees_leader or self.surplus_voters <= 0)
         )
         return max(self.surplus_voters - len(self.behind), 0) if is_known else None
+
+    def __repr__(self) -> str:
+        return brief(self, "voters", "is_known", **counts(self, "missing", "behind"))
 
 
 class Shortage(NamedTuple):

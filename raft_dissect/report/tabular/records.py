@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from weakref import finalize
 
 from raft_dissect.util.installation import install_command
+from raft_dissect.util.reprs import brief
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -43,6 +44,9 @@ class Records(Iterator[dict[str, Any]]):
         self._table = table._replace(rows=iter(table.rows))
         self._batches = batches
         self._times = [name for name, type_ in table.schema.items() if type_ == "time"]
+
+    def __repr__(self) -> str:
+        return brief(self, columns=list(self.types))
 
     def __next__(self) -> dict[str, Any]:
         self._batches = None

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.util.reprs import brief, counts
+
 if TYPE_CHECKING:
     from raft_dissect.values import Endpoint, Place
 
@@ -89,3 +91,6 @@ class SealedFacts(NamedTuple):
     """Number of records that were skipped because there were too many."""
     ran: tuple[tuple[str, int, int], ...] = ()
     """(host, start, end) for the periods in which a host's process held a Raft connection, in nanoseconds."""
+
+    def __repr__(self) -> str:
+        return brief(self, "heartbeat_seconds", **counts(self, "peers", "leaders", "connections"))
