@@ -56,7 +56,7 @@ _IMPORTED_LATER = (
     "raft_dissect.cluster.encrypted.analysis",
     "raft_dissect.diagnosis.clients",
     "raft_dissect.dissection",
-    "raft_dissect.events.findings",
+    "raft_dissect.events.gate",
     "raft_dissect.live.lines",
     "raft_dissect.live.loop",
     "raft_dissect.live.recording",

@@ -45,7 +45,7 @@ _IMPORTED_LATER = (
     "raft_dissect.cluster.encrypted.analysis",
     "raft_dissect.cluster.encrypted.backlogs",
     "raft_dissect.diagnosis.clocks",
-    "raft_dissect.events.findings",
+    "raft_dissect.events.gate",
     "raft_dissect.events.driver",
     "raft_dissect.streams.clients",
     "raft_dissect.tls.estimates.estimates",

@@ -7,10 +7,10 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Protocol
 
 from raft_dissect.events.certain import Horizon, begun_snapshot, certain_events
-from raft_dissect.events.encrypted import EncryptedWatch
+from raft_dissect.events.encrypted import Estimates
 from raft_dissect.events.finished import EmittedFacts
-from raft_dissect.events.kinds import ClusterEvent
-from raft_dissect.events.missing import AbsenceEvents
+from raft_dissect.events.folding import topic_of
+from raft_dissect.events.kinds import ClusterEvent, EstimatedLeader
 from raft_dissect.events.pace import Pace
 from raft_dissect.events.throttle import Throttle
 from raft_dissect.util.units import NEVER_NS
@@ -18,13 +18,15 @@ from raft_dissect.values import Diagnostic
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Sequence
 
     from raft_dissect.cluster import Analysis
+    from raft_dissect.cluster.encrypted.analysis import EncryptedAnalysis
+    from raft_dissect.cluster.facts import ClusterFacts
     from raft_dissect.diagnosis import Finding
     from raft_dissect.dissection import Dissection
     from raft_dissect.events.certain import CertainEvent, Endings
-    from raft_dissect.events.findings import FindingEvents
+    from raft_dissect.events.gate import Gate
     from raft_dissect.values import Arrival, Message, Stream
     from raft_dissect.values.batches import MessageBatch
 
@@ -81,9 +83,7 @@ class _ClusterState:
         self.change_count = 0
         self.changed_ns = 0
         self.polled_ns = 0
-        self.absences = AbsenceEvents()
         self.emitted = EmittedFacts()
-        self.findings: FindingEvents | None = None
         self.is_diagnosed = True
         """Whether the findings have been updated since the latest poll."""
         self.diagnosed_ns = 0
@@ -109,14 +109,18 @@ class Watch:
         `watch_sealed`, the estimates for encrypted clusters are emitted too. With `has_view`, their facts are also
         kept current between polls, for a display.
         """
-        self.estimated = None if dissection is None else EncryptedWatch(dissection, has_view=has_view)
+        self.estimated = None if dissection is None else Estimates(dissection)
+        self._has_view = has_view
         self._analyses = analyses
         self._clients = None if dissection is None else dissection.observations.clients
         self._emitted: dict[tuple[object, ...], int] = {}
         self._endings: Endings = {}
         self._clusters: dict[Analysis, _ClusterState] = {}
-        self._orphans: list[FindingEvents] = []
-        """The unfinished findings of clusters that are no longer present, until another cluster adopts them."""
+        self._gates: dict[Analysis | EncryptedAnalysis, Gate] = {}
+        self._orphans: list[Gate] = []
+        """The gates of clusters that are no longer present, until another cluster adopts their verdicts."""
+        self._leader_ns: dict[EncryptedAnalysis, int] = {}
+        """When the last emitted leadership of each estimated cluster began."""
         self._waiting: list[ClusterEvent] = []
         self._gaps: dict[tuple[str, int | None], int] = {}
         self._pace = Pace()
@@ -151,7 +155,7 @@ class Watch:
         if not self._clusters:
             if self.estimated is None or self._analyses.present():
                 return 0
-            return min(self.estimated.pace.due_ns(), self._forgot_ns + _FORGET_NS)
+            return min(self.estimated.due_ns(), self._forgot_ns + _FORGET_NS)
         return min(self._pace.silent_from_ns, self._forgot_ns + _FORGET_NS, self._pending_ns())
 
     def read_ahead_ns(self) -> int:
@@ -160,9 +164,9 @@ class Watch:
         A diagnosis must not see later activity, which would confirm a finding earlier than a live capture does.
         """
         due_ns = NEVER_NS
-        for state in self._clusters.values():
-            if state.findings is not None:
-                diagnosis_ns = self._diagnosis_ns(state) if self._pace.was_steady else state.findings.due_ns
+        for analysis, state in self._clusters.items() if self.estimated is not None else ():
+            if gate := self._gates.get(analysis):
+                diagnosis_ns = self._diagnosis_ns(analysis, state) if self._pace.was_steady else gate.due_ns
                 due_ns = min(due_ns, diagnosis_ns, self._forgot_ns + _FORGET_NS)
         return due_ns
 
@@ -177,7 +181,7 @@ class Watch:
                 due_ns = min(due_ns, state.throttle.until_ns())
             elif not self._pace.was_steady:
                 due_ns = min(due_ns, max(self._next_poll_ns(state), state.throttle.until_ns()))
-            due_ns = min(due_ns, self._diagnosis_ns(state))
+            due_ns = min(due_ns, self._diagnosis_ns(analysis, state))
         return due_ns
 
     def _next_poll_ns(self, state: _ClusterState) -> int:
@@ -195,6 +199,8 @@ class Watch:
         """
         analyses = self._analyses.present()
         is_steady, has_waiting = self._pace.is_steady(now_ns), bool(self._waiting)
+        if analyses:
+            self._retire(analyses)
         for number, analysis in enumerate(analyses):
             state = self._clusters.get(analysis) or self._clusters.setdefault(analysis, _ClusterState(analysis, now_ns))
             if len(analyses) > 1 and now_ns - state.since_ns < _JOINING_NS:
@@ -217,29 +223,58 @@ class Watch:
         found, self._waiting = sorted(self._waiting, key=attrgetter("place")), []
         return found
 
+    def _gate(self, analysis: Analysis | EncryptedAnalysis, facts: ClusterFacts) -> Gate:
+        """Return a cluster's gate, with its verdicts keyed by the present names of the members."""
+        from raft_dissect.events.gate import Gate  # imported lazily: `messages` does not need the diagnosis
+
+        gate = self._gates[analysis] = self._gates.get(analysis) or Gate()
+        self._orphans = gate.follow(facts, self._orphans)
+        return gate
+
+    def _retire(self, present: Collection[Analysis | EncryptedAnalysis]) -> None:
+        """Drop the clusters that have been merged or have become readable. Their open verdicts must still end."""
+        for analysis in [analysis for analysis in self._gates if analysis not in present]:
+            self._orphans = [*self._orphans[1 - _MAX_ORPHANS :], self._gates.pop(analysis)]
+        self._clusters = {analysis: state for analysis, state in self._clusters.items() if analysis in present}
+
+    def _poll_estimates(self, estimates: Estimates, now_ns: int, *, is_last: bool) -> Iterator[ClusterEvent]:
+        """Yield the new events of the clusters without readable Raft messages."""
+        if not estimates.is_due(now_ns) and not is_last:
+            if self._has_view:
+                estimates.refresh(now_ns)
+            return
+        estimates.update(now_ns)
+        self._retire(estimates.facts)
+        self._leader_ns = {analysis: self._leader_ns.get(analysis, 0) for analysis in estimates.facts}
+        is_settled = bool(estimates.facts)
+        for number, (analysis, facts) in enumerate(estimates.facts.items()):
+            for leadership in facts.leaders:
+                if leadership.first.time_ns > self._leader_ns[analysis]:
+                    self._leader_ns[analysis] = leadership.first.time_ns
+                    yield ClusterEvent("leader_estimated", leadership.first, EstimatedLeader(leadership.leader), number)
+            gate = self._gate(analysis, facts)
+            yield from gate.outages(facts, Horizon(now_ns, self._complete_ns), number) if facts.confirmed else ()
+            yield from gate.findings(facts, analysis.evidence(now_ns), number, is_last=is_last)
+            is_absent = any(absence.ended is None for absence in facts.absences)
+            is_settled &= facts.confirmed and not is_absent and not gate.is_pending
+        estimates.polled(now_ns, is_settled=is_settled)
+
     def _diagnose(self, analyses: Sequence[Analysis], now_ns: int, *, is_last: bool) -> Iterator[ClusterEvent]:
         """Update the findings after each poll, and when the history of a cluster that needs no polls is trimmed."""
         if self.estimated is None:
             return
         if not analyses:
-            yield from self.estimated.poll(now_ns, self._complete_ns, is_last=is_last)
+            yield from self._poll_estimates(self.estimated, now_ns, is_last=is_last)
             return
-        merged = [
-            self._clusters.pop(analysis).findings for analysis in list(self._clusters) if analysis not in analyses
-        ]
-        self._orphans += (found for found in (*self.estimated.stop(), *merged) if found and found.is_pending)
-        del self._orphans[:-_MAX_ORPHANS]
-        from raft_dissect.events.findings import FindingEvents  # imported lazily: `messages` does not need it
-
+        self.estimated.stop()
         for number, analysis in enumerate(analyses):
             state = self._clusters[analysis]
-            findings = state.findings = state.findings or FindingEvents()
-            is_due = now_ns >= self._diagnosis_ns(state) or self._is_review_due(analysis, state, now_ns)
+            is_due = now_ns >= self._diagnosis_ns(analysis, state) or self._is_review_due(analysis, state, now_ns)
             facts = analysis.facts(now_ns) if is_due or is_last else None
             if facts is not None:
-                self._orphans = findings.adopt(self._orphans, facts)
                 state.is_diagnosed, state.diagnosed_ns, state.entries = True, now_ns, _entries(analysis)
-                yield from findings.poll(facts, analysis.evidence(now_ns), number, is_last=is_last)
+                gate = self._gate(analysis, facts)
+                yield from gate.findings(facts, analysis.evidence(now_ns), number, is_last=is_last)
 
     def _is_review_due(self, analysis: Analysis, state: _ClusterState, now_ns: int) -> bool:
         """Whether a steady cluster's latencies should be diagnosed before its history is trimmed."""
@@ -248,20 +283,20 @@ class Watch:
         is_recent = now_ns - state.changed_ns <= HISTORY_NS + _FORGET_NS
         return is_recent or _entries(analysis) != state.entries or now_ns - state.diagnosed_ns >= _IDLE_DIAGNOSIS_NS
 
-    def _diagnosis_ns(self, state: _ClusterState) -> int:
+    def _diagnosis_ns(self, analysis: Analysis, state: _ClusterState) -> int:
         """Return the time at which a cluster's findings are next due for an update, if nothing else happens."""
-        findings = state.findings
-        if findings is None:
+        gate = self._gates.get(analysis)
+        if gate is None or self._clients is None:
             return NEVER_NS
-        if not state.is_diagnosed or findings.is_pending:
-            return findings.due_ns
-        changed_ns = 0 if self._clients is None else self._clients.changed_ns
-        return max(findings.due_ns, changed_ns + 1) if changed_ns >= state.diagnosed_ns else NEVER_NS
+        if not state.is_diagnosed or gate.is_pending:
+            return gate.due_ns
+        changed_ns = self._clients.changed_ns
+        return max(gate.due_ns, changed_ns + 1) if changed_ns >= state.diagnosed_ns else NEVER_NS
 
-    def root_causes(self, analysis: Analysis) -> Sequence[Finding]:
+    def root_causes(self, analysis: Analysis | EncryptedAnalysis) -> Sequence[Finding]:
         """Return the root causes in a cluster at the last poll."""
-        state = self._clusters.get(analysis)
-        return () if state is None or state.findings is None else state.findings.lasting
+        gate = self._gates.get(analysis)
+        return () if gate is None else gate.root_causes
 
     def _poll(self, analysis: Analysis, state: _ClusterState, now_ns: int, number: int) -> Iterator[ClusterEvent]:
         """Yield the new events of one cluster."""
@@ -270,7 +305,9 @@ class Watch:
             return
         horizon = Horizon(now_ns, self._complete_ns)
         yield from self._new(certain_events(facts, horizon, self._endings, state.emitted), number)
-        yield from self._new(state.absences.events(facts, horizon), number)
+        for event in self._gate(analysis, facts).outages(facts, horizon, number):
+            self._pace.record_event(event.kind, topic_of(event), event.place.time_ns)
+            yield event
 
     def _diagnostic(self, event: Diagnostic) -> None:
         if event.kind == "dropped":
@@ -310,12 +347,10 @@ class Watch:
         """Drop the history that is older than `HISTORY_NS`."""
         self._forgot_ns = now_ns
         before = self._before_ns = max(now_ns - HISTORY_NS, 0)
-        present = self._analyses.present()
-        for analysis in present:
+        for analysis in self._analyses.present():
             analysis.forget(before)
         if self.estimated is not None:
             self.estimated.forget(before)
-        self._clusters = {analysis: state for analysis, state in self._clusters.items() if analysis in present}
         self._emitted = {key: time for key, time in self._emitted.items() if time >= before or key[0] == "server"}
         self._endings = {
             term: reported

@@ -79,11 +79,11 @@ class ClusterPoller:
         return found
 
     def _estimated(self, now_ns: int) -> Iterator[tuple[object, tuple[ClusterState, Condition | None]]]:
-        clusters = {} if self._watch.estimated is None else self._watch.estimated.clusters
-        for number, (analysis, cluster) in enumerate(clusters.items()):
-            found = condition(cluster.facts, cluster.findings.lasting, self._ports)
-            self._track(analysis, cluster.facts, found, now_ns)
-            servers = tuple(_estimated_server(server, cluster.facts, found) for server in cluster.facts.servers)
+        clusters = {} if self._watch.estimated is None else self._watch.estimated.facts
+        for number, (analysis, facts) in enumerate(clusters.items()):
+            found = condition(facts, self._watch.root_causes(analysis), self._ports)
+            self._track(analysis, facts, found, now_ns)
+            servers = tuple(_estimated_server(server, facts, found) for server in facts.servers)
             yield analysis, (ClusterState(None, None, servers, (), (), (), number, frozenset([number])), found)
 
     def _track(self, source: object, facts: ClusterFacts, found: Condition, now_ns: int) -> None:

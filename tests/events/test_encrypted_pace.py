@@ -8,7 +8,7 @@ import pytest
 
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.dissection import Dissection
-from raft_dissect.events import Watch, findings
+from raft_dissect.events import Watch, gate
 from raft_dissect.events.driver import WatchDriver
 from raft_dissect.events.watch import TICK_NS
 from raft_dissect.values import Packet
@@ -87,13 +87,13 @@ def test_a_fault_after_a_long_idle_time_is_reported_without_delay(fault: str, mo
 
 def test_ten_idle_minutes_take_few_polls(monkeypatch: pytest.MonkeyPatch) -> None:
     polls: list[object] = []
-    diagnose = findings.diagnose_cluster
-    monkeypatch.setattr(findings, "diagnose_cluster", lambda *arguments: polls.append(None) or diagnose(*arguments))
+    diagnose = gate.diagnose_cluster
+    monkeypatch.setattr(gate, "diagnose_cluster", lambda *arguments: polls.append(None) or diagnose(*arguments))
     assert len(from_file(encrypted("none", 600))) == 1  # the leader
     assert 4 < len(polls) < 30
 
 
 def test_live_views_have_current_facts_between_the_polls() -> None:
     *_, (now_ns, _, watch) = live(encrypted("none", IDLE))
-    (cluster,) = watch.estimated.clusters.values()
-    assert all(now_ns - server.last_seen.time_ns < 2 * SECOND for server in cluster.facts.servers)
+    (facts,) = watch.estimated.facts.values()
+    assert all(now_ns - server.last_seen.time_ns < 2 * SECOND for server in facts.servers)

@@ -1,0 +1,69 @@
+"""How long each verdict must stand before it is certain, because the next packets could still change it.
+
+A report judges a finished capture, so only events wait. Results are in nanoseconds, and follow the cluster's timers.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.state.absences import is_hang_of_replaced_leader
+from raft_dissect.diagnosis.kinds import KINDS
+from raft_dissect.util.units import SECOND_NS
+
+if TYPE_CHECKING:
+    from raft_dissect.cluster.facts import Absence, ClusterFacts
+    from raft_dissect.diagnosis.findings import Finding
+
+
+def absence_ns(absence: Absence, facts: ClusterFacts) -> int:
+    """Return how long a server must have been missing: by default two seconds if it is down, and otherwise four.
+
+    Linux retransmits after 0.2, 0.6, 1.4 and 3 seconds, and only the last attempt shows whether the other host is up.
+    """
+    following_ns = facts.timing.following_ns
+    if absence.kind == "down" or is_hang_of_replaced_leader(absence, facts):
+        return following_ns
+    if absence.kind == "gone" and absence.ended is None:
+        return max(2 * following_ns, _campaign_ns(facts) + facts.timing.pause_ns)
+    return max(2 * following_ns, thresholds.LOSSY_STALL_NS * _may_be_packet_loss(absence, facts))
+
+
+def return_ns(absence: Absence) -> int:
+    """Return how long a server must have been back.
+
+    A host that sends again is still missing if the next retransmission does not reach it.
+    """
+    return thresholds.BACKOFF_NS if absence.kind == "gone" and absence.reached is None else 0
+
+
+def finding_ns(finding: Finding, facts: ClusterFacts) -> int:
+    """Return how long successive diagnoses must have contained a finding."""
+    least_ns = max(round(KINDS[finding.kind].hold_seconds * SECOND_NS), facts.timing.hung_ns)
+    if finding.kind == "server_gone":
+        return max(least_ns, _campaign_ns(facts))
+    if finding.kind == "partition" and not _blocks_new_connections(finding, facts):
+        return facts.timing.reconnect_ns  # until then, a firewall that has lost its state looks the same
+    return least_ns
+
+
+def _campaign_ns(facts: ClusterFacts) -> int:
+    """A server behind a firewall looks unreachable until it requests votes, after two election timeouts at most."""
+    return round(2 * facts.election_timeout_seconds * SECOND_NS)
+
+
+def _blocks_new_connections(finding: Finding, facts: ClusterFacts) -> bool:
+    attempts = (failure for failure in facts.unreached if failure.kind != "unacknowledged" and failure.ended is None)
+    return any(failure.sender in finding.servers and failure.receiver in finding.servers for failure in attempts)
+
+
+def _may_be_packet_loss(absence: Absence, facts: ClusterFacts) -> bool:
+    """Whether random packet loss may turn out to explain a server's silence."""
+    if absence.kind == "cut_off":
+        # After a long backoff, seconds pass between retransmissions, and two lost ones prove nothing.
+        own = [failure.times for failure in facts.unreached if absence.server in (failure.sender, failure.receiver)]
+        return 0 < sum(own) <= thresholds.MIN_REFUSALS
+    lost = (failure for failure in facts.unreached if failure.kind in ("unacknowledged", "unanswered"))
+    is_hung = absence.kind == "hung" and absence.ended is None
+    return is_hung and any(failure.ended is None and failure.receiver != absence.server for failure in lost)

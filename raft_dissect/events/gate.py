@@ -1,0 +1,281 @@
+"""The one gate for verdicts: it compares successive results of the diagnosis, and emits the differences.
+
+The gate judges nothing. It emits a verdict that has stood for as long as `diagnosis/confirmation.py` requires, once
+for each member and outage. A verdict stays open until it has ended, or until its successor has been emitted.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, TypeVar
+
+from raft_dissect.cluster.state.drops import is_blind
+from raft_dissect.cluster.state.quorum import quorum
+from raft_dissect.diagnosis import confirmation, diagnose_cluster
+from raft_dissect.diagnosis.causes import flattened
+from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
+from raft_dissect.events.kinds import ClusterEvent, VoterCount
+from raft_dissect.util.addresses import split
+from raft_dissect.util.bounded import put
+from raft_dissect.util.units import NEVER_NS, SECOND_NS
+from raft_dissect.values import Place
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator, Sequence
+
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerFact, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.diagnosis import Finding
+    from raft_dissect.events.certain import Horizon
+
+    _Key = tuple[str, ServerName | None]
+    """The kind of a finding or `_MISSING`, and the member; None for a finding about the whole cluster."""
+
+V = TypeVar("V")
+_MISSING = "server_missing"
+_NS_PER_FACT = SECOND_NS // 10
+"""Each fact adds this much time between diagnoses, because their cost grows with the length of the history."""
+_MAX_CLOSED = 1000
+
+
+class Gate:
+    """The verdicts that were emitted about one cluster."""
+
+    def __init__(self) -> None:
+        self.due_ns = 0
+        """No diagnosis is needed before this time."""
+        self.root_causes: Sequence[Finding] = ()
+        """The result of the latest diagnosis."""
+        self.hosts: set[ServerName | None] = set()
+        """The hosts of the cluster's servers. Unlike ids, they do not repeat in other clusters."""
+        self._absences: dict[_Key, Absence] = {}
+        self._findings: dict[_Key, Finding] = {}
+        self._quorum_lost: Place | None = None
+        self._closed: dict[_Key, Place] = {}
+        """For each key, the end of its last emitted verdict."""
+        self._held: dict[_Key, int] = {}
+        """Since when the diagnosis has had a finding that is not open, or has lacked one that is."""
+
+    @property
+    def is_holding(self) -> bool:
+        """Whether the start or the withdrawal of a finding awaits confirmation."""
+        return bool(self._held)
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether the passage of time alone may confirm or end a finding."""
+        return self.is_holding or any(KINDS[kind].tracks_end for kind, _ in self._findings)
+
+    @property
+    def has_outage(self) -> bool:
+        """Whether a missing server or a lost quorum has been emitted, and has not ended."""
+        return bool(self._absences) or self._quorum_lost is not None
+
+    def follow(self, facts: ClusterFacts, orphans: Sequence[Gate]) -> list[Gate]:
+        """Take over the verdicts of clusters that have turned out to be this one, and return the other `orphans`.
+
+        Verdicts about a host are transferred to its member as soon as that is known.
+        """
+        self.hosts = {name for server in facts.servers for name in (server.name, server.host) if isinstance(name, str)}
+        for orphan in (orphan for orphan in orphans if orphan.hosts & self.hosts):
+            self._absences, self._findings = orphan._absences | self._absences, orphan._findings | self._findings
+            self._closed, self._held = orphan._closed | self._closed, orphan._held | self._held
+            self._quorum_lost = self._quorum_lost or orphan._quorum_lost
+        self._absences, self._findings = _rekeyed(self._absences, facts), _rekeyed(self._findings, facts)
+        self._closed, self._held = _rekeyed(self._closed, facts), _rekeyed(self._held, facts)
+        return [orphan for orphan in orphans if not orphan.hosts & self.hosts]
+
+    def outages(self, facts: ClusterFacts, horizon: Horizon, cluster: int) -> Iterator[ClusterEvent]:
+        """Yield the servers that went missing or returned since the previous call, and the changes of the quorum."""
+        # `peers_down` reports an `isolated` observer, without blaming the peer.
+        absences = [absence for absence in facts.absences if absence.evidence != "isolated"]
+        confirmed = {absence for absence in absences if _is_confirmed(absence, facts, horizon)}
+        for absence in absences:
+            key = _MISSING, absence.server
+            closed = self._closed.get(key, Place(0, 0))
+            is_new = key not in self._absences and (absence.ended is None or absence.begun >= closed)
+            if is_new and absence in confirmed and not _is_silent_follower(absence, facts):
+                self._absences[key] = absence._replace(
+                    begun=max(absence.begun, closed), place=max(absence.place, closed)
+                )
+                yield ClusterEvent(_MISSING, self._absences[key].place, self._absences[key], cluster)
+            if key in self._absences and absence.ended and _is_over(absence, facts, horizon):
+                yield from self._back(key, absence.ended, facts, cluster)
+        for key in list(self._absences):
+            yield from self._withdraw_absence(key, facts, horizon, cluster)
+        if absences or self._quorum_lost is not None:
+            yield from self._quorum(facts, confirmed, Place(horizon.now_ns, 0), cluster)
+
+    def _withdraw_absence(
+        self, key: _Key, facts: ClusterFacts, horizon: Horizon, cluster: int
+    ) -> Iterator[ClusterEvent]:
+        """End an absence that the diagnosis no longer has, as of the server's first message since then."""
+        emitted = self._absences[key]
+        name = _member(emitted.server, facts)
+        seen = facts.last_seen(name)
+        is_missing = not all(_is_over(found, facts, horizon) for found in facts.absences if found.server == name)
+        ended = None if is_missing or seen is None or seen <= emitted.place else emitted.ended or seen
+        emitted = self._absences[key] = emitted._replace(server=name, ended=ended)
+        if ended is not None and _is_over(emitted, facts, horizon):
+            yield from self._back(key, ended, facts, cluster)
+
+    def _back(self, key: _Key, ended: Place, facts: ClusterFacts, cluster: int) -> Iterator[ClusterEvent]:
+        if ended > self._absences[key].begun:  # otherwise this is the end of an earlier outage
+            absence = self._absences.pop(key)
+            absence = absence._replace(server=_member(absence.server, facts), ended=ended)
+            self._close(key, ended)
+            if not _is_replaced(absence, facts):
+                yield ClusterEvent("server_back", ended, absence, cluster)
+
+    def _quorum(
+        self, facts: ClusterFacts, confirmed: Collection[Absence], now: Place, cluster: int
+    ) -> Iterator[ClusterEvent]:
+        members, since = quorum(facts, now), self._quorum_lost
+        # A server that is cut off from the leader may still help to elect another one.
+        missing = [absence for absence in members.missing if absence.kind not in ("cut_off", "unresponsive")]
+        members = members._replace(missing=tuple(found for found in missing if since or found in confirmed))
+        count = VoterCount(len(members.voters), members.up, members.needed, tuple(a.server for a in members.missing))
+        is_leaderless = any(gap.ended_by == "capture_end" for gap in facts.leaderless)
+        if since is None and members.lacking and members.all_vote and members.shows_all and is_leaderless:
+            self._quorum_lost = max(absence.place for absence in members.missing)
+            yield ClusterEvent("quorum_lost", self._quorum_lost, count, cluster)
+        elif since is not None and not members.lacking:
+            self._quorum_lost = None
+            returns = (end for (kind, _), end in self._closed.items() if kind == _MISSING and end > since)
+            yield ClusterEvent("quorum_back", max(returns, default=now), count, cluster)
+
+    def findings(
+        self, facts: ClusterFacts, evidence: Evidence, cluster: int, *, is_last: bool
+    ) -> Iterator[ClusterEvent]:
+        """Diagnose the cluster, and yield the findings that began or ended. With `is_last`, none is held back."""
+        now = evidence.end
+        history = len(facts.elections) + len(facts.configurations) + sum(len(path.events) for path in facts.paths)
+        self.due_ns = now.time_ns + max(SECOND_NS, _NS_PER_FACT * history)
+        self.root_causes = [cause._replace(cluster=cluster) for cause in diagnose_cluster(facts, evidence)]
+        found = [finding for finding in flattened(self.root_causes) if not KINDS[finding.kind].of_capture]
+        withdrawn = []
+        for key, emitted in list(self._findings.items()):
+            versions = [finding for finding in found if _key(finding) == key and not _precedes(finding, emitted)]
+            ends = {finding.ended: finding for finding in versions if finding.ended is not None}
+            if not versions:
+                withdrawn.append(key)
+            elif all(finding.ended for finding in versions):
+                yield self._end(key, ends[max(ends)], max(ends))
+        roots = [finding for finding in found if finding.caused_by is None and finding.severity != "note"]
+        new = sorted((root for root in roots if self._is_new(root, facts)), key=lambda root: root.evidence[:1])
+        self._held = {key: self._held.get(key, now.time_ns) for key in (*map(_key, new), *withdrawn)}
+        waited = {key: NEVER_NS if is_last else now.time_ns - since_ns for key, since_ns in self._held.items()}
+        held = [finding for finding in new if waited[_key(finding)] < confirmation.finding_ns(finding, facts)]
+        for finding in (finding for finding in new if finding not in held):
+            yield from self._begin(finding, now)
+        if not is_blind(evidence):  # otherwise a finding may have vanished only because packets were dropped
+            successors = [root for root in roots if root not in held and (root in new or is_ongoing(root))]
+            for key in withdrawn:
+                yield from self._withdraw(key, successors, held, facts, is_certain=waited[key] >= facts.timing.hung_ns)
+
+    def _is_new(self, finding: Finding, facts: ClusterFacts) -> bool:
+        """Whether a finding has not been emitted yet. The end of one that has been can still shift a little."""
+        closed = self._closed.get(_key(finding))
+        if (
+            closed is not None
+            and finding.ended is not None
+            and finding.ended.time_ns <= closed.time_ns + facts.timing.hung_ns
+        ):
+            return False
+        return _key(finding) not in self._findings
+
+    def _begin(self, finding: Finding, now: Place) -> Iterator[ClusterEvent]:
+        key = _key(finding)
+        self._held.pop(key, None)
+        yield ClusterEvent("finding_begun", finding.evidence[0] if finding.evidence else now, finding, finding.cluster)
+        if finding.ended is None:
+            self._findings[key] = finding
+        else:
+            self._close(key, finding.ended)
+            yield ClusterEvent("finding_ended", finding.ended, finding, finding.cluster)
+
+    def _withdraw(
+        self,
+        key: _Key,
+        successors: Sequence[Finding],
+        held: Sequence[Finding],
+        facts: ClusterFacts,
+        *,
+        is_certain: bool,
+    ) -> Iterator[ClusterEvent]:
+        """End a finding that the diagnosis no longer has, unless one of the `held` findings may yet replace it."""
+        emitted = self._findings[key]
+        successor = next((finding for finding in successors if _may_replace(finding, emitted, facts)), None)
+        if successor is None and (not is_certain or any(_may_replace(finding, emitted, facts) for finding in held)):
+            return
+        ended = Place(self._held.pop(key), 0)
+        event = self._end(key, emitted._replace(ended=ended), ended)
+        if successor is not None:
+            yield event._replace(superseded_by=successor.kind)
+        elif KINDS[emitted.kind].tracks_end:  # any other finding has only left the history
+            yield event
+
+    def _end(self, key: _Key, finding: Finding, ended: Place) -> ClusterEvent:
+        del self._findings[key]
+        self._close(key, ended)
+        return ClusterEvent("finding_ended", ended, finding._replace(caused_by=None), finding.cluster)
+
+    def _close(self, key: _Key, ended: Place) -> None:
+        put(self._closed, key, max(ended, self._closed.pop(key, ended)), _MAX_CLOSED)
+
+
+def _key(finding: Finding) -> _Key:
+    return finding.kind, None if KINDS[finding.kind].of_cluster or not finding.servers else finding.servers[0]
+
+
+def _precedes(finding: Finding, emitted: Finding) -> bool:
+    """Whether a finding ended before an emitted one began, and so describes an earlier fault."""
+    return finding.ended is not None and (finding.ended,) < emitted.evidence[:1]
+
+
+def _may_replace(finding: Finding, emitted: Finding, facts: ClusterFacts) -> bool:
+    return not emitted.servers or any(_member(name, facts) in finding.servers for name in emitted.servers)
+
+
+def _rekeyed(verdicts: dict[_Key, V], facts: ClusterFacts) -> dict[_Key, V]:
+    return {(kind, name and _member(name, facts)): value for (kind, name), value in verdicts.items()}
+
+
+def _member(name: ServerName, facts: ClusterFacts) -> ServerName:
+    """Return the present name of a member, which is named by its host until its id is known."""
+    if isinstance(name, int) or facts.server(name) or any(absence.server == name for absence in facts.absences):
+        return name
+    return next((server.name for server in facts.servers if name in (server.host, *_places(server))), name)
+
+
+def _places(server: ServerFact) -> set[str]:
+    return {place for address in server.addresses for place in (address, split(address)[0])}
+
+
+def _is_confirmed(absence: Absence, facts: ClusterFacts, horizon: Horizon) -> bool:
+    ended = absence.ended
+    lasted_ns = horizon.silence(absence.place) if ended is None else ended.time_ns - absence.begun.time_ns
+    return lasted_ns >= confirmation.absence_ns(absence, facts)
+
+
+def _is_over(absence: Absence, facts: ClusterFacts, horizon: Horizon) -> bool:
+    """Whether the outage has ended for certain. An absence that follows at once is part of the same outage."""
+    if absence.ended is None:
+        return False
+    certain_ns = absence.ended.time_ns + confirmation.return_ns(absence)
+    later = (other for other in facts.absences if other.server == absence.server and other.begun > absence.begun)
+    return horizon.now_ns >= certain_ns and all(other.begun.time_ns > certain_ns + 1 for other in later)
+
+
+def _is_silent_follower(absence: Absence, facts: ClusterFacts) -> bool:
+    """Whether the event `follower_silent` reports this absence."""
+    shown = (silence.place for silence in facts.silences if silence.follower == absence.server)
+    is_readable = absence.kind in ("hung", "unresponsive") and not facts.estimated
+    return is_readable and any(absence.overlaps(place, place) for place in shown)
+
+
+def _is_replaced(absence: Absence, facts: ClusterFacts) -> bool:
+    """Whether an outage ended because a different server took over the address."""
+    missing = facts.server(absence.server)
+    was_at = {absence.server, *(() if missing is None else missing.addresses)}
+    newer = (server for server in facts.servers if server.first_seen and server.first_seen > absence.begun)
+    return any(server.name != absence.server and was_at & _places(server) for server in newer)
