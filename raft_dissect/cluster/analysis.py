@@ -248,11 +248,14 @@ class Analysis:
         self.transfers.closed(sender, receiver, place)
         self.replication.closed(sender, receiver)
 
-    def facts(self, end_ns: int, *, counted: bool = True, since_ns: int | None = None) -> ClusterFacts | None:
+    def facts(
+        self, end_ns: int, *, counted: bool = True, since_ns: int | None = None, concludes: bool = True
+    ) -> ClusterFacts | None:
         """Return the facts up to `end_ns` (nanoseconds since the epoch); None if there was no message.
 
         If `counted` is false, the statistics are omitted: traffic, replication and round-trip times. With `since_ns`,
-        the history is limited to the facts since that time and the last few before it.
+        the history is limited to the facts since that time and the last few before it. If `concludes` is false,
+        only the trackers' facts are returned, without absences and link faults.
         """
         self._steady.flush()
         if not self.flows:
@@ -313,6 +316,8 @@ class Analysis:
             two_hosts=self.duplicates.facts() if counted else (),
             address_changes=self.membership.history.address_changes(),
         )
+        if not concludes:
+            return facts
         evidence = self._evidence(end_ns, facts.timing)
         if counted:
             facts = with_writes(facts, evidence, progresses)

@@ -101,7 +101,8 @@ class Dissection:
         self._is_before_period = period is not None and not period.has_begun
         self._samples = samples
         self._items = open_source(source, follow)
-        self.ports = ports = self.capture.ports if ports is None and self.capture is not None else ports
+        ports = self.capture.ports if ports is None and self.capture is not None else ports
+        self.ports = None if ports is None else list(ports)
         """The TCP ports that carry Raft, as given or as a recording lists them; None if they are unknown."""
         self._plaintext = Plaintext(ports)
         try:

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.encrypted.analysis import EncryptedAnalysis
     from raft_dissect.cluster.facts import ClusterFacts
     from raft_dissect.dissection import Dissection
+    from raft_dissect.observed.activity import Activity
     from raft_dissect.values.batches import MessageBatch
 
 POLL_NS = SECOND_NS
@@ -19,6 +20,8 @@ _IDLE_NS = 60 * SECOND_NS
 """Polling slows down after this long with only heartbeats. All timeouts used in the diagnosis are shorter than this."""
 _MAX_INTERVAL_NS = 3600 * SECOND_NS
 """Even an idle cluster is polled this often, because its round-trip times may change."""
+_MAX_BUSY_INTERVAL_NS = 5 * SECOND_NS
+"""Clients that keep a cluster busy for minutes, without any fault, cause a poll only this often."""
 
 
 class Estimates:
@@ -39,11 +42,17 @@ class Estimates:
         self._poll_ns = 0
         self._active_ns = 0
         """The time of the latest poll that followed any activity other than heartbeats."""
+        self._senders: list[Activity] = []
+        """The Raft connections that were in use at the latest poll; empty if that poll found a fault."""
+        self._busy_ns = self._busy_poll_ns = 0
+        """Since when every poll has followed other activity, but found no fault; and the next poll if that lasts."""
 
     def note(self, batch: MessageBatch) -> None:
         """Process a batch. Any traffic other than the expected heartbeats restores the normal polling interval."""
         self._found.feed(batch)
         changes = self._observations.changes, self._observations.clients.changed_ns
+        if batch.others:
+            self._senders = []
         if batch.others or changes != self._changes or not self._heartbeats.only_heartbeats:
             self._changes = changes
             self._heartbeats.expect([], 0)
@@ -77,16 +86,25 @@ class Estimates:
         if self._heartbeats.is_overdue(now_ns):
             self._heartbeats.expect([], 0)
         if not self._heartbeats.senders:
-            self._poll_ns = min(self._poll_ns, now_ns + -now_ns % POLL_NS)
+            if any(now_ns - sender.last_ns >= OVERDUE_NS for sender in self._senders):
+                self._senders = []
+            earliest_ns = max(now_ns, self._busy_poll_ns) if self._senders else now_ns
+            self._poll_ns = min(self._poll_ns, earliest_ns + -earliest_ns % POLL_NS)
         return now_ns >= self._poll_ns
 
     def polled(self, now_ns: int, *, is_settled: bool) -> None:
         """Schedule the next poll. `is_settled` is true if the current poll found no ongoing outage or finding."""
-        if not is_settled or not self._heartbeats.senders:
+        is_idle = is_settled and bool(self._heartbeats.senders)
+        if not is_idle:
             self._active_ns = now_ns
+        if is_idle or not is_settled or not self._senders:
+            self._busy_ns = now_ns
+        self._busy_poll_ns = now_ns + min((now_ns - self._busy_ns - _IDLE_NS) // 10, _MAX_BUSY_INTERVAL_NS)
         next_ns = now_ns + max(POLL_NS, min(now_ns - self._active_ns - _IDLE_NS, _MAX_INTERVAL_NS))
+        next_ns = max(next_ns, self._busy_poll_ns)
         self._poll_ns = next_ns - next_ns % POLL_NS
         traffic = self._dissection.encrypted
         links = () if traffic is None or not is_settled else traffic.links.values()
         senders = (connection.sent for link in links for connection in link.connections.open)
-        self._heartbeats.expect([sent for sent in senders if now_ns - sent.last_ns < OVERDUE_NS], self._poll_ns)
+        self._senders = [sent for sent in senders if now_ns - sent.last_ns < OVERDUE_NS]
+        self._heartbeats.expect(self._senders, self._poll_ns)

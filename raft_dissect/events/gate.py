@@ -45,6 +45,8 @@ class Gate:
         """No diagnosis is needed before this time."""
         self.root_causes: Sequence[Finding] = ()
         """The result of the latest diagnosis."""
+        self.is_holding = False
+        """Whether the latest diagnosis has an ongoing finding that awaits confirmation."""
         self.hosts: set[ServerName | None] = set()
         """The hosts of the cluster's servers. Unlike ids, they do not repeat in other clusters."""
         self._absences: dict[_Key, Absence] = {}
@@ -56,14 +58,9 @@ class Gate:
         """Since when the diagnosis has had a finding that is not open, or has lacked one that is."""
 
     @property
-    def is_holding(self) -> bool:
-        """Whether the start or the withdrawal of a finding awaits confirmation."""
-        return bool(self._held)
-
-    @property
     def is_pending(self) -> bool:
         """Whether the passage of time alone may confirm or end a finding."""
-        return self.is_holding or any(KINDS[kind].tracks_end for kind, _ in self._findings)
+        return bool(self._held) or any(KINDS[kind].tracks_end for kind, _ in self._findings)
 
     @property
     def has_outage(self) -> bool:
@@ -90,7 +87,7 @@ class Gate:
         absences = [absence for absence in facts.absences if absence.evidence != "isolated"]
         confirmed = {absence for absence in absences if _is_confirmed(absence, facts, horizon)}
         for absence in absences:
-            key = _MISSING, absence.server
+            key: _Key = _MISSING, absence.server
             closed = self._closed.get(key, Place(0, 0))
             is_new = key not in self._absences and (absence.ended is None or absence.begun >= closed)
             if is_new and absence in confirmed and not _is_silent_follower(absence, facts):
@@ -165,6 +162,7 @@ class Gate:
         self._held = {key: self._held.get(key, now.time_ns) for key in (*map(_key, new), *withdrawn)}
         waited = {key: NEVER_NS if is_last else now.time_ns - since_ns for key, since_ns in self._held.items()}
         held = [finding for finding in new if waited[_key(finding)] < confirmation.finding_ns(finding, facts)]
+        self.is_holding = any(finding.ended is None for finding in held)
         for finding in (finding for finding in new if finding not in held):
             yield from self._begin(finding, now)
         if not is_blind(evidence):  # otherwise a finding may have vanished only because packets were dropped

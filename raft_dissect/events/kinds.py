@@ -162,9 +162,9 @@ KINDS: dict[str, Kind] = {
     ),
     "follower_returned": Kind("a silent follower responds again", "{follower} responds again after {seconds}", "good"),
     "server_missing": Kind(
-        "a server has been down for two seconds, or missing for another reason for four; a leader that hung for two "
-        "seconds and was replaced is reported when it resumes; if the traffic is readable, a hung follower is reported "
-        "as `follower_silent` instead",
+        "a server has been down for two seconds, or missing for another reason for four (longer with slow timers); a "
+        "leader that hung for two seconds and was replaced is reported when it resumes; in readable traffic, a hung "
+        "follower is `follower_silent` instead",
         _missing,
         "problem",
         topics=("logs", "network"),

@@ -17,6 +17,8 @@ _OPEN_NS = 60_000_000_000
 _BEGINNINGS = frozenset(BEGINNINGS.values())
 PAUSE_NS = 1_000_000_000
 """A pause this long may be the start of a silence. A dqlite leader sends twice a second."""
+_MISSING_NS = 2_000_000_000
+"""A server that is missing for long enough to be reported has paused at least this long, or has failed to connect."""
 _RETURN_NS = 5_000_000_000
 """Polling continues for this long after a silence, to report the server's return."""
 
@@ -30,6 +32,8 @@ class Pace:
         self._last_change_ns = 0
         self.silent_ns = 0
         """When a sender was last found silent, in nanoseconds since the epoch."""
+        self._missed_ns = 0
+        """When a sender last returned from a pause of `_MISSING_NS`."""
         self.was_steady = False
         """The latest result of `is_steady`. Any event other than a message from a known sender resets this flag."""
         self.silent_from_ns = 0
@@ -53,6 +57,8 @@ class Pace:
         senders = {_sender_key(stream) for stream in set(batch.streams[row:end])}
         if not senders <= self._last_message_ns.keys():
             self._note_change(last_ns)
+        if any(last_ns - self._last_message_ns.get(sender, 0) >= _MISSING_NS for sender in senders):
+            self._missed_ns = last_ns
         self._last_message_ns.update(dict.fromkeys(senders, last_ns))
 
     def steady_until(self, batch: MessageBatch, row: int, end: int) -> int:
@@ -77,6 +83,11 @@ class Pace:
         elif kind in _BEGINNINGS:
             self._open[kind, about] = now_ns
             self.was_steady = False
+
+    def has_missed_sender(self, now_ns: int) -> bool:
+        """Whether a sender has been silent for `_MISSING_NS` within the last minute."""
+        last_ns = min(self._last_message_ns.values(), default=0)
+        return now_ns - last_ns >= _MISSING_NS or now_ns - self._missed_ns < _OPEN_NS
 
     def is_steady(self, now_ns: int) -> bool:
         """Whether polling can pause: no sender is silent, no condition is ongoing, and no connection just changed."""

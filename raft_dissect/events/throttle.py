@@ -23,7 +23,7 @@ _BURST = 500
 """The number of events that can occur in a burst without delaying polls. The allowance refills at one per second."""
 _DELAY_PER_EVENT_NS = SECOND_NS // 10
 """Each event beyond the allowance adds this much time between polls."""
-_MAX_DELAY_NS = 10 * SECOND_NS
+MAX_DELAY_NS = 10 * SECOND_NS
 
 
 class Throttle:
@@ -40,7 +40,7 @@ class Throttle:
     def record(self, now_ns: int, events: Sequence[ClusterEvent]) -> None:
         """Record a poll and its events, in capture order."""
         drained = max(now_ns - self._polled_ns, 0) / SECOND_NS
-        self._level = min(max(self._level - drained, 0) + len(events), _BURST + _MAX_DELAY_NS / _DELAY_PER_EVENT_NS)
+        self._level = min(max(self._level - drained, 0) + len(events), _BURST + MAX_DELAY_NS / _DELAY_PER_EVENT_NS)
         self._polled_ns, self._until_ns = now_ns, 0
         for event in events:
             if event.kind in LOSSES:
@@ -48,9 +48,14 @@ class Throttle:
             elif event.kind in RECOVERIES:
                 self._losses.pop(topic_of(event), None)
         self._losses = {topic: due_ns for topic, due_ns in self._losses.items() if due_ns > now_ns}
-        if self._level > _BURST:
+        if self.is_overflowing:
             # Poll before a loss is due to be shown as lasting, so that a recovery is not missed.
             self._until_ns = min([now_ns + round((self._level - _BURST) * _DELAY_PER_EVENT_NS), *self._losses.values()])
+
+    @property
+    def is_overflowing(self) -> bool:
+        """Whether the latest poll found the cluster in sustained churn."""
+        return self._level > _BURST
 
     def until_ns(self) -> int:
         """Return the time before which no poll is made; 0 if polls are not delayed.

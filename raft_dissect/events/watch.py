@@ -12,7 +12,7 @@ from raft_dissect.events.finished import EmittedFacts
 from raft_dissect.events.folding import topic_of
 from raft_dissect.events.kinds import ClusterEvent, EstimatedLeader
 from raft_dissect.events.pace import Pace
-from raft_dissect.events.throttle import Throttle
+from raft_dissect.events.throttle import MAX_DELAY_NS, Throttle
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Diagnostic
 from raft_dissect.wire import table
@@ -84,6 +84,8 @@ class _ClusterState:
         self.changed_ns = 0
         self.polled_ns = 0
         self.emitted = EmittedFacts()
+        self.is_only_churn = False
+        """Whether the latest poll found sustained churn, but no sign of a missing server or a failed link."""
         self.is_diagnosed = True
         """Whether the findings have been updated since the latest poll."""
         self.diagnosed_ns = 0
@@ -93,6 +95,12 @@ class _ClusterState:
 
 def _entries(analysis: Analysis) -> int:
     return sum(progress.entries for progress in analysis.replication.progresses())
+
+
+def _has_failures(facts: ClusterFacts, since_ns: int) -> bool:
+    """Whether a request or a connection attempt has gone unanswered at any time since `since_ns`."""
+    ends = [failure.ended for failure in facts.unreached] + [silence.ended for silence in facts.silences]
+    return any(ended is None or ended.time_ns >= since_ns for ended in ends)
 
 
 class Watch:
@@ -288,6 +296,8 @@ class Watch:
         gate = self._gates.get(analysis)
         if gate is None or self._clients is None:
             return NEVER_NS
+        if state.is_only_churn and not gate.is_holding:  # while it lasts, the periodic review suffices
+            return max(gate.due_ns, state.polled_ns + 2 * MAX_DELAY_NS)
         if not state.is_diagnosed or gate.is_pending:
             return gate.due_ns
         changed_ns = self._clients.changed_ns
@@ -300,7 +310,13 @@ class Watch:
 
     def _poll(self, analysis: Analysis, state: _ClusterState, now_ns: int, number: int) -> Iterator[ClusterEvent]:
         """Yield the new events of one cluster."""
-        facts = analysis.facts(now_ns, counted=False, since_ns=state.polled_ns - _OPEN_NS)
+        since_ns, gate = state.polled_ns - _OPEN_NS, self._gates.get(analysis)
+        is_missing = gate is None or gate.has_outage or self._pace.has_missed_sender(now_ns)
+        state.is_only_churn = state.throttle.is_overflowing and not is_missing
+        facts = analysis.facts(now_ns, counted=False, since_ns=since_ns, concludes=not state.is_only_churn)
+        if facts is not None and state.is_only_churn and _has_failures(facts, since_ns):
+            state.is_only_churn = False
+            facts = analysis.facts(now_ns, counted=False, since_ns=since_ns)
         if facts is None:
             return
         horizon = Horizon(now_ns, self._complete_ns)

@@ -13,6 +13,8 @@ from raft_dissect.events.driver import WatchDriver
 from raft_dissect.events.watch import TICK_NS
 from raft_dissect.values import Packet
 from tests.support.build.packets import MILLISECOND, SECOND, START, Address, Connection
+from tests.support.build.tcp_fields import sent_at
+from tests.support.build.transformations import by_time, numbered
 from tests.support.drive.runs import InBlocks
 
 if TYPE_CHECKING:
@@ -97,3 +99,26 @@ def test_live_views_have_current_facts_between_the_polls() -> None:
     *_, (now_ns, _, watch) = live(encrypted("none", IDLE))
     (facts,) = watch.estimated.facts.values()
     assert all(now_ns - server.last_seen.time_ns < 2 * SECOND for server in facts.servers)
+
+
+def with_clients(packets: list[Packet]) -> list[Packet]:
+    """Add a client that connects to the leader once a second."""
+    times = range(0, (packets[-1].time_ns - START) // MILLISECOND, 1000)
+    leader = Address("10.0.0.1", 9001)
+    clients = ((time, Connection(Address("10.0.1.1", 2000 + time // 1000), leader)) for time in times)
+    timed = [(time, frame) for time, client in clients for frame in client.opening()]
+    return numbered(by_time([*packets, *sent_at(*timed)]))
+
+
+def test_a_cluster_with_busy_clients_is_polled_less_often_but_a_hang_is_not_delayed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    packets, polls, diagnose = with_clients(encrypted("hang")), [], gate.diagnose_cluster
+    monkeypatch.setattr(gate, "diagnose_cluster", lambda *arguments: polls.append(None) or diagnose(*arguments))
+    found, n_polls = from_file(packets), len(polls)
+    assert found == [(now_ns, event) for now_ns, events, _ in live(packets) for event in events]
+    monkeypatch.setattr("raft_dissect.events.encrypted._IDLE_NS", 1000 * SECOND)
+    polls.clear()
+    assert found == from_file(packets)
+    assert "server_missing" in [event.kind for _, event in found]
+    assert n_polls < len(polls)

@@ -4,18 +4,24 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster import Analysis, Clusters
+from raft_dissect.cluster import Analysis, Clusters, analysis
 from raft_dissect.dissection import Dissection
 from raft_dissect.events import Watch
 from raft_dissect.events.driver import WatchDriver
 from raft_dissect.events.watch import TICK_NS
+from tests.support.build.absences import refused
 from tests.support.build.capture_files import pcap
-from tests.support.build.scripts import SPARE, VOTER, Script, change
+from tests.support.build.heartbeats import ms
+from tests.support.build.scripts import SPARE, STANDBY, VOTER, Script, change
+from tests.support.build.tcp_fields import sent_at
+from tests.support.build.transformations import by_time, numbered
 from tests.support.drive.events import SECOND, emitted
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
+
+    import pytest
 
     from raft_dissect.events import ClusterEvent
 
@@ -90,3 +96,22 @@ def test_skipping_ticks_does_not_change_when_events_are_emitted(tmp_path: Path) 
     path = tmp_path / "churn.pcap"
     path.write_bytes(pcap(*script.packets()))
     assert [(event, now_ns) for now_ns, events in polls(path) for event in events] == emitted(path)
+
+
+def test_churn_alone_is_not_diagnosed_but_a_server_that_dies_meanwhile_is(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Follower 3 is killed after 100 s. Until then, all servers keep sending."""
+    script = Script()
+    for number in range(650):
+        fields = {"term": 2, "prev_log_term": 2, "prev_log_index": number + 1, "leader_commit": number + 1}
+        entry = change(2, {1: VOTER, 2: VOTER, 3: VOTER, 4: STANDBY if number % 2 else SPARE})
+        script.at(200 * number)
+        for follower in (2, 3) if number < 500 else (2,):
+            script.send(1, follower, "AppendEntries", fields, entries=[entry]).result(follower, 1, 2, number + 2)
+        if number == 500:
+            script.kill(3)
+    packets = numbered(by_time([*script.packets(), *sent_at(*refused(*range(100_500, 130_000, 1000), by=3))]))
+    concluded, times = analysis.concluded, []
+    monkeypatch.setattr(analysis, "concluded", lambda facts, *rest: times.append(facts.end) or concluded(facts, *rest))
+    (now_ns,) = [now_ns for event, now_ns in emitted(packets) if event.kind == "server_missing"]
+    assert ms(now_ns) <= 112_100
+    assert not [end for end in times if 70_000 < ms(end.time_ns) < 100_000]
