@@ -23,10 +23,12 @@ def absence_ns(absence: Absence, facts: ClusterFacts) -> int:
     Linux retransmits after 0.2, 0.6, 1.4 and 3 seconds, and only the last attempt shows whether the other host is up.
     """
     following_ns = facts.timing.following_ns
-    if absence.kind == "down" or is_hang_of_replaced_leader(absence, facts):
+    # A refusal for a server that was never seen alive may come from another host, as a MAC address will soon show.
+    is_down = absence.kind == "down" and facts.last_seen(absence.server) is not None
+    if is_down or is_hang_of_replaced_leader(absence, facts):
         return following_ns
     if absence.kind == "gone" and absence.ended is None:
-        return max(2 * following_ns, _campaign_ns(facts) + facts.timing.pause_ns)
+        return facts.timing.campaign_ns  # a server behind a firewall looks unreachable until it requests votes
     return max(2 * following_ns, thresholds.LOSSY_STALL_NS * _may_be_packet_loss(absence, facts))
 
 
@@ -42,15 +44,10 @@ def finding_ns(finding: Finding, facts: ClusterFacts) -> int:
     """Return how long successive diagnoses must have contained a finding."""
     least_ns = max(round(KINDS[finding.kind].hold_seconds * SECOND_NS), facts.timing.hung_ns)
     if finding.kind == "server_gone":
-        return max(least_ns, _campaign_ns(facts))
+        return facts.timing.campaign_ns - thresholds.GONE_NS  # as for its absence, which is that old at first
     if finding.kind == "partition" and not _blocks_new_connections(finding, facts):
         return facts.timing.reconnect_ns  # until then, a firewall that has lost its state looks the same
     return least_ns
-
-
-def _campaign_ns(facts: ClusterFacts) -> int:
-    """A server behind a firewall looks unreachable until it requests votes, after two election timeouts at most."""
-    return round(2 * facts.election_timeout_seconds * SECOND_NS)
 
 
 def _blocks_new_connections(finding: Finding, facts: ClusterFacts) -> bool:
