@@ -62,6 +62,8 @@ class Horizon(NamedTuple):
 
     now_ns: int
     complete_ns: int
+    is_last: bool = False
+    """Whether the capture has ended, so that nothing can be confirmed any more."""
 
     def silence(self, last: Place) -> int:
         """Return the nanoseconds elapsed since `last` or since the latest capture drop, whichever is later."""

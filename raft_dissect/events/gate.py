@@ -47,6 +47,8 @@ class Gate:
         """The result of the latest diagnosis."""
         self.is_holding = False
         """Whether the latest diagnosis has an ongoing finding that awaits confirmation."""
+        self.is_returning = False
+        """Whether the end of an emitted absence awaits confirmation."""
         self.hosts: set[ServerName | None] = set()
         """The hosts of the cluster's servers. Unlike ids, they do not repeat in other clusters."""
         self._absences: dict[_Key, Absence] = {}
@@ -99,6 +101,8 @@ class Gate:
                 yield from self._back(key, absence.ended, facts, cluster)
         for key in list(self._absences):
             yield from self._withdraw_absence(key, facts, horizon, cluster)
+        missing = {(_MISSING, absence.server) for absence in facts.absences if absence.ended is None}
+        self.is_returning = not missing.issuperset(self._absences)
         if absences or self._quorum_lost is not None:
             yield from self._quorum(facts, confirmed, Place(horizon.now_ns, 0), cluster)
 
@@ -149,24 +153,25 @@ class Gate:
         self.due_ns = now.time_ns + max(SECOND_NS, _NS_PER_FACT * history)
         self.root_causes = [cause._replace(cluster=cluster) for cause in diagnose_cluster(facts, evidence)]
         found = [finding for finding in flattened(self.root_causes) if not KINDS[finding.kind].of_capture]
+        unsure = [] if is_last else [finding for finding in found if _may_resume(finding, facts, now)]
         withdrawn = []
         for key, emitted in list(self._findings.items()):
             versions = [finding for finding in found if _key(finding) == key and not _precedes(finding, emitted)]
             ends = {finding.ended: finding for finding in versions if finding.ended is not None}
             if not versions:
                 withdrawn.append(key)
-            elif all(finding.ended for finding in versions):
+            elif all(finding.ended and finding not in unsure for finding in versions):
                 yield self._end(key, ends[max(ends)], max(ends))
         roots = [finding for finding in found if finding.caused_by is None and finding.severity != "note"]
         new = sorted((root for root in roots if self._is_new(root, facts)), key=lambda root: root.evidence[:1])
         self._held = {key: self._held.get(key, now.time_ns) for key in (*map(_key, new), *withdrawn)}
         waited = {key: NEVER_NS if is_last else now.time_ns - since_ns for key, since_ns in self._held.items()}
-        held = [finding for finding in new if waited[_key(finding)] < confirmation.finding_ns(finding, facts)]
+        held = [root for root in new if waited[_key(root)] < confirmation.finding_ns(root, facts) or root in unsure]
         self.is_holding = any(finding.ended is None for finding in held)
         for finding in (finding for finding in new if finding not in held):
             yield from self._begin(finding, now)
         if not is_blind(evidence):  # otherwise a finding may have vanished only because packets were dropped
-            successors = [root for root in roots if root not in held and (root in new or is_ongoing(root))]
+            successors = [root for root in (*new, *filter(is_ongoing, roots)) if root not in held]
             for key in withdrawn:
                 yield from self._withdraw(key, successors, held, facts, is_certain=waited[key] >= facts.timing.hung_ns)
 
@@ -225,6 +230,11 @@ def _key(finding: Finding) -> _Key:
     return finding.kind, None if KINDS[finding.kind].of_cluster or not finding.servers else finding.servers[0]
 
 
+def _may_resume(finding: Finding, facts: ClusterFacts, now: Place) -> bool:
+    """Whether a finding ended so recently that its end is not certain."""
+    return finding.ended is not None and 0 <= now.time_ns - finding.ended.time_ns < confirmation.end_ns(finding, facts)
+
+
 def _precedes(finding: Finding, emitted: Finding) -> bool:
     """Whether a finding ended before an emitted one began, and so describes an earlier fault."""
     return finding.ended is not None and (finding.ended,) < emitted.evidence[:1]
@@ -259,9 +269,10 @@ def _is_over(absence: Absence, facts: ClusterFacts, horizon: Horizon) -> bool:
     """Whether the outage has ended for certain. An absence that follows at once is part of the same outage."""
     if absence.ended is None:
         return False
-    certain_ns = absence.ended.time_ns + confirmation.return_ns(absence)
+    certain_ns = absence.ended.time_ns + confirmation.return_ns(absence, facts)
     later = (other for other in facts.absences if other.server == absence.server and other.begun > absence.begun)
-    return horizon.now_ns >= certain_ns and all(other.begun.time_ns > certain_ns + 1 for other in later)
+    is_due = horizon.is_last or horizon.now_ns >= certain_ns
+    return is_due and all(other.begun.time_ns > certain_ns + 1 for other in later)
 
 
 def _is_silent_follower(absence: Absence, facts: ClusterFacts) -> bool:

@@ -47,7 +47,7 @@ class Pace:
         self.record_messages(batch, row, batch.rows)
         for _, event in batch.others:
             if not isinstance(event, MemberList):
-                self._note_change(event.place.time_ns)
+                self.note_change(event.place.time_ns)
 
     def record_messages(self, batch: MessageBatch, row: int, end: int) -> None:
         """Record the senders of the messages from `row` up to `end`."""
@@ -56,7 +56,7 @@ class Pace:
         last_ns = batch.times[end - 1]
         senders = {_sender_key(stream) for stream in set(batch.streams[row:end])}
         if not senders <= self._last_message_ns.keys():
-            self._note_change(last_ns)
+            self.note_change(last_ns)
         if any(last_ns - self._last_message_ns.get(sender, 0) >= _MISSING_NS for sender in senders):
             self._missed_ns = last_ns
         self._last_message_ns.update(dict.fromkeys(senders, last_ns))
@@ -72,7 +72,8 @@ class Pace:
             return 0
         return first_pause(batch, row, end, senders, list(self._last_message_ns.values()), PAUSE_NS) + PAUSE_NS
 
-    def _note_change(self, time_ns: int) -> None:
+    def note_change(self, time_ns: int) -> None:
+        """Record something whose consequences may take a minute of polling to show."""
         self._last_change_ns = max(self._last_change_ns, time_ns)
         self.was_steady, self.silent_from_ns = False, 0
 

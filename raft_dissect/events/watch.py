@@ -84,6 +84,7 @@ class _ClusterState:
         self.changed_ns = 0
         self.polled_ns = 0
         self.emitted = EmittedFacts()
+        self.was_returning = False
         self.is_only_churn = False
         """Whether the latest poll found sustained churn, but no sign of a missing server or a failed link."""
         self.is_diagnosed = True
@@ -217,9 +218,14 @@ class Watch:
                 continue
             if analysis.change_count != state.change_count:
                 state.change_count, state.changed_ns = analysis.change_count, now_ns
-            elif not has_waiting and (is_steady or now_ns < self._next_poll_ns(state)):
+            elif not (has_waiting or (is_last and state.was_returning)) and (
+                is_steady or now_ns < self._next_poll_ns(state)
+            ):
                 continue
-            events = sorted(self._poll(analysis, state, now_ns, number), key=attrgetter("place"))
+            events = sorted(
+                self._poll(analysis, state, Horizon(now_ns, self._complete_ns, is_last), number),
+                key=attrgetter("place"),
+            )
             state.throttle.record(now_ns, events)
             self._waiting += events
             state.polled_ns, state.is_diagnosed = now_ns, False
@@ -254,17 +260,17 @@ class Watch:
         estimates.update(now_ns)
         self._retire(estimates.facts)
         self._leader_ns = {analysis: self._leader_ns.get(analysis, 0) for analysis in estimates.facts}
-        is_settled = bool(estimates.facts)
+        is_settled, horizon = bool(estimates.facts), Horizon(now_ns, self._complete_ns, is_last)
         for number, (analysis, facts) in enumerate(estimates.facts.items()):
             for leadership in facts.leaders:
                 if leadership.first.time_ns > self._leader_ns[analysis]:
                     self._leader_ns[analysis] = leadership.first.time_ns
                     yield ClusterEvent("leader_estimated", leadership.first, EstimatedLeader(leadership.leader), number)
             gate = self._gate(analysis, facts)
-            yield from gate.outages(facts, Horizon(now_ns, self._complete_ns), number) if facts.confirmed else ()
+            yield from gate.outages(facts, horizon, number) if facts.confirmed else ()
             yield from gate.findings(facts, analysis.evidence(now_ns), number, is_last=is_last)
             is_absent = any(absence.ended is None for absence in facts.absences)
-            is_settled &= facts.confirmed and not is_absent and not gate.is_pending
+            is_settled &= facts.confirmed and not (is_absent or gate.is_returning or gate.is_pending)
         estimates.polled(now_ns, is_settled=is_settled)
 
     def _diagnose(self, analyses: Sequence[Analysis], now_ns: int, *, is_last: bool) -> Iterator[ClusterEvent]:
@@ -308,8 +314,9 @@ class Watch:
         gate = self._gates.get(analysis)
         return () if gate is None else gate.root_causes
 
-    def _poll(self, analysis: Analysis, state: _ClusterState, now_ns: int, number: int) -> Iterator[ClusterEvent]:
+    def _poll(self, analysis: Analysis, state: _ClusterState, horizon: Horizon, number: int) -> Iterator[ClusterEvent]:
         """Yield the new events of one cluster."""
+        now_ns = horizon.now_ns
         since_ns, gate = state.polled_ns - _OPEN_NS, self._gates.get(analysis)
         is_missing = gate is None or gate.has_outage or self._pace.has_missed_sender(now_ns)
         state.is_only_churn = state.throttle.is_overflowing and not is_missing
@@ -319,11 +326,14 @@ class Watch:
             facts = analysis.facts(now_ns, counted=False, since_ns=since_ns)
         if facts is None:
             return
-        horizon = Horizon(now_ns, self._complete_ns)
         yield from self._new(certain_events(facts, horizon, self._endings, state.emitted), number)
-        for event in self._gate(analysis, facts).outages(facts, horizon, number):
+        gate = self._gate(analysis, facts)
+        for event in gate.outages(facts, horizon, number):
             self._pace.record_event(event.kind, topic_of(event), event.place.time_ns)
             yield event
+        if gate.is_returning and not state.was_returning:
+            self._pace.note_change(now_ns)
+        state.was_returning = gate.is_returning
 
     def _diagnostic(self, event: Diagnostic) -> None:
         if event.kind == "dropped":

@@ -86,6 +86,14 @@ def test_an_outage_whose_cause_changes_is_emitted_once() -> None:
     assert outages(own, NOTHING, 51, hung, absent(2, "down", 40, 49)) == []
 
 
+def test_an_unresponsive_server_is_not_back_because_of_a_single_message() -> None:
+    own, first = gate.Gate(), absent(2, "unresponsive", 30, 40)
+    assert outages(own, NOTHING, 35, absent(2, "unresponsive", 30)) == [("server_missing", 2)]
+    assert outages(own, NOTHING, 41, first) == []
+    assert outages(own, NOTHING, 45, first, absent(2, "unresponsive", 41)) == []
+    assert outages(own, NOTHING, 54, first, absent(2, "unresponsive", 41, 50)) == [("server_back", 2)]
+
+
 def test_an_outage_that_began_in_encrypted_traffic_ends_under_the_id_of_its_server() -> None:
     by_host = tuple(server._replace(name=f"10.0.0.{server.name}") for server in NOTHING.servers)
     by_id = NOTHING._replace(servers=tuple(server._replace(host=f"10.0.0.{server.name}") for server in NOTHING.servers))

@@ -102,9 +102,9 @@ def test_a_silent_server_is_not_back_because_one_attempt_to_reach_it_was_abandon
 
 
 def test_a_gone_server_is_not_back_before_the_next_retransmission() -> None:
-    """Server 2 sends again at 7.5 seconds, but the leader's next attempt, at 13.6, fails too."""
+    """Server 2 sends again at 9 seconds, but the leader's next attempt, at 13.6, fails too."""
     script = without_server_2(beat(Script().request_vote(2, 3, 2, pre=1), 0, 1000, 2, 3), 1000, 14_000)
-    for time in range(7500, 14_000, 500):
+    for time in range(9000, 14_000, 500):
         script.at(time).request_vote(2, 3, 2, pre=1)
     assert emitted(script, *opened(500), *unacknowledged(1000, times=7)) == [("server_missing", (2, "gone"), 1000)]
 
