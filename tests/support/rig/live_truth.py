@@ -79,7 +79,7 @@ def proven_by_packet(line: Line) -> bool:
     if kind == "transfer_ended":
         return bool(line["outcome"] == "done")
     if kind == "server_back":
-        return bool(line["kind"] != "cut_off")  # that also ends when the failed attempts stop
+        return line["kind"] not in ("cut_off", "unresponsive")  # a single message does not end these
     return kind not in ("server_missing", "quorum_lost", "connection_unanswered", "diagnostic", *FINDINGS)
 
 
