@@ -80,3 +80,12 @@ def test_followers_that_outlast_a_fast_leader_stay_in_the_report_after_they_retu
     script.at(11_000).vote(2, 1, 2, 1, pre=1).vote(3, 1, 2, 1, pre=1)
     (facts,) = report(script, tls=False).all_clusters
     assert [absence.seconds for absence in facts.absences] == [pytest.approx(9, abs=0.1)] * 2
+
+
+def test_a_leader_whose_requests_pause_often_but_briefly_stays_the_leader():
+    """Heartbeats show default timers. For 8 s, a busy leader then sends two requests every 1.6 s."""
+    script = led(333, 10)
+    for time in [*(t + d for t in range(11_000, 19_000, 1600) for d in (0, 100)), *range(19_000, 23_000, 500)]:
+        script.at(time).append(1, 2, 1, (1, 1)).append(1, 3, 1, (1, 1)).result(2, 1, 1, 1).result(3, 1, 1, 1)
+    (facts,) = report(script, tls=True).all_clusters
+    assert (len(facts.leaders), facts.leaderless, facts.leader_unknown) == (1, (), ())

@@ -124,7 +124,7 @@ def leaders(links: Sequence[EncryptedLink], interval_ns: int | None) -> tuple[Se
     latest: dict[str, int] = {}
     for run, host in runs:
         number = latest.get(host)
-        pause_ns = silent_ns if number is None else run.first.time_ns - found[number].last.time_ns
+        pause_ns = silent_ns if number is None else min(run.first.time_ns - found[number].last.time_ns, run.pause_ns)
         if number is not None and (pause_ns <= 0 or (pause_ns < silent_ns and number == len(found) - 1)):
             last = max(found[number].last, run.last)
             found[number] = found[number]._replace(last=last, heard=last, rounds=found[number].rounds + run.answered)

@@ -16,6 +16,7 @@ cdef class Run:
     cdef readonly long long answered
     cdef readonly object first
     cdef readonly object last
+    cdef readonly object pause_ns
     cdef readonly long long turns
 
     @cython.locals(span_ns="long long", requests="long long")

@@ -10,6 +10,7 @@ from raft_dissect.observed.observations import Connections
 from raft_dissect.observed.slow_writes import SLOW_NS, SlowWrites
 from raft_dissect.tls.estimates.roles import MAX_HEARTBEAT, MAX_VOTE, MIN_MESSAGE, VOTE, is_response
 from raft_dissect.tls.estimates.throughput import Throughput
+from raft_dissect.util.units import NEVER_NS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator
@@ -46,7 +47,7 @@ _MIN_CUT = 1200
 class Run:
     """A sequence of requests without a long pause."""
 
-    __slots__ = ("_first_ns", "_last_ns", "_mean_ns", "answered", "first", "last", "turns")
+    __slots__ = ("_first_ns", "_last_ns", "_mean_ns", "answered", "first", "last", "pause_ns", "turns")
 
     def __init__(self, place: Place) -> None:
         self._mean_ns = _MAX_MEAN_NS
@@ -55,6 +56,8 @@ class Run:
         self.turns = 0
         """The number of requests that followed a short pause; the records of a bulk transfer are not counted."""
         self.answered = 0
+        self.pause_ns = NEVER_NS
+        """The longest pause between requests since the link's previous run as leader, unless votes were requested."""
 
     def is_leading(self) -> bool:
         """Whether the run has a sending pattern that only a leader produces."""
@@ -211,10 +214,7 @@ class EncryptedLink:
             self._measure(size, time_ns, interval_ns)
         pause_ns = _PAUSE_NS if interval_ns <= _MAX_MEAN_NS else self._learn_pause()
         if run is None or is_vote or interval_ns > pause_ns:
-            if run is not None and not run.is_leading():
-                self.runs.pop()
-            run = self._run = Run(place)
-            self.runs.append(run)
+            run = self._run = self._next_run(place, interval_ns, is_vote)
         elif interval_ns >= _MIN_INTERVAL_NS:
             self.intervals.append(interval_ns)
             if pause_ns > _PAUSE_NS:
@@ -222,6 +222,15 @@ class EncryptedLink:
         if time_ns > run._last_ns or place > run.last:
             run.last, run._last_ns = place, time_ns
         run.turns += is_turn
+
+    def _next_run(self, place: Place, interval_ns: int, is_vote: bool) -> Run:
+        run, before = Run(place), self._run
+        if before is not None and not is_vote:
+            run.pause_ns = interval_ns if before.is_leading() else max(interval_ns, before.pause_ns)
+        if before is not None and not before.is_leading():
+            self.runs.pop()
+        self.runs.append(run)
+        return run
 
     def _measure(self, size: int, time_ns: int, interval_ns: int) -> None:
         """Record what a request reveals about the heartbeat interval.
