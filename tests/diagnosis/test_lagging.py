@@ -94,7 +94,12 @@ def resending(sent_to_3):
 
 @pytest.mark.parametrize(
     ("sent_to_3", "evidence"),
-    [(lambda step: 3 + step // 2, ["resent"]), (lambda _: 5, ["surplus"]), (lambda _: 1, [])],
+    [
+        (lambda step: 3 + step // 2, ["resent"]),
+        (lambda _: 5, ["surplus"]),
+        (lambda _: 1, []),
+        (lambda step: 9 if step < 26 else 1, []),
+    ],
 )
 def test_inside_tls_the_sizes_show_a_follower_that_stores_nothing(tmp_path, sent_to_3, evidence):
     file = written(tmp_path / "c.pcap", resending(sent_to_3))

@@ -113,11 +113,17 @@ def _surplus(link: EncryptedLink, others: Sequence[EncryptedLink], end_ns: int) 
     for other in others:
         pairs = zip(link.throughput.back_from(end_ns, _STEP), other.throughput.back_from(end_ns, _STEP), strict=True)
         steps = [own for own, _ in takewhile(_exceeds, pairs)]
-        if len(steps) >= _MIN_STEPS:
+        if len(steps) >= _MIN_STEPS and not _has_caught_up(link, other, end_ns):
             assert steps[-1].first is not None
             size = sum(usage.bytes for usage in steps)
             return Backlog(link.receiver.host, link.sender, "surplus", steps[-1].first, bytes=size)
     return None
+
+
+def _has_caught_up(link: EncryptedLink, other: EncryptedLink, end_ns: int) -> bool:
+    """Whether two followers received the same entries in the last second."""
+    own, others = (next(each.throughput.back_from(end_ns, 1)).bytes for each in (link, other))
+    return own > 0 and abs(own - others) <= _FRAMING
 
 
 def _exceeds(usages: tuple[Usage, Usage]) -> bool:

@@ -6,6 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.network.reach import Reachability
+from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.thresholds import MIN_REFUSALS
 from raft_dissect.util.addresses import split
 from raft_dissect.util.units import SECOND_NS
@@ -74,7 +75,11 @@ class EncryptedClusters:
         found = found or [({str(backlog.leader), str(backlog.follower)}, {port}) for port, backlog in transfers[:1]]
         is_confirmed = bool(found)
         found = (
-            found or self._suspected(observations, traffic) or _without_leader(observations) or _exited(observations)
+            found
+            or self._suspected(observations, traffic)
+            or self._listed(observations)
+            or _without_leader(observations)
+            or _exited(observations)
         )
         if not found:
             return self._known
@@ -117,6 +122,18 @@ class EncryptedClusters:
                 found.append((hosts, {port}))
         return found
 
+    def _listed(self, observations: Observations) -> list[tuple[set[str], set[int]]]:
+        """Return the members on the user's list that fail to reach each other, even if only ARP requests show that."""
+        members = () if observations.supplied_members is None else observations.supplied_members.members
+        ports = {host: split(member.address)[1] for member in members for host in hosts_of(member)}
+        hosts: set[str] = set()
+        for attempt in self.unreached() if ports else ():
+            ends = {str(attempt.sender), split(attempt.address)[0]}
+            if len(ends & ports.keys()) == 2 and attempt.ended is None and attempt.times > 1:
+                hosts |= ends
+        used = {int(ports[host]) for host in hosts if ports[host].isdecimal()}
+        return [(hosts, used)] if used else []
+
     def _failures(self, observations: Observations, traffic: EncryptedTraffic | None) -> list[tuple[str, str, int]]:
         """Return the client, address and count for connection attempts that no process answered."""
         found = [
@@ -127,6 +144,7 @@ class EncryptedClusters:
             )
             for attempt in self.unreached()
             if attempt.kind not in ("unresolved", "too_big")
+            and (attempt.kind != "unacknowledged" or attempt.address in observations.routes)  # not to a client's port
             and attempt.ended is None
             and attempt.last.time_ns - attempt.place.time_ns >= SECOND_NS
         ]
