@@ -321,7 +321,7 @@ class Analysis:
         evidence = self._evidence(end_ns, facts.timing)
         if counted:
             facts = with_writes(facts, evidence, progresses)
-        return concluded(facts, evidence, gaps[-1][0] if gaps else None, since_ns)
+        return concluded(facts, evidence, [gap for gap, _ in gaps], since_ns)
 
     def evidence(self, end_ns: int) -> Evidence:
         """Return the observations of this cluster up to the given time, in nanoseconds since the epoch."""

@@ -588,9 +588,8 @@ KINDS: dict[str, Kind] = {
     ),
     "leader_silent": Kind(
         "the leader's heartbeats paused for an election timeout, and the capture cannot show why",
-        None,
+        peers.past_silences,
         _CLIENT_EFFECTS,
-        evidence_detector=peers.past_silences,
         tracks_end=True,
         topics=("elections", "starvation"),
     ),

@@ -2,37 +2,74 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.state.health import health
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.missing import STATES, seconds_of
 from raft_dissect.diagnosis.words import bring_back, capital, seconds_between, server, servers
 from raft_dissect.util.references import reference
-from raft_dissect.util.units import duration
+from raft_dissect.util.units import NEVER_NS, duration
+from raft_dissect.values import Place
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknown, ServerName
-    from raft_dissect.cluster.network.evidence import Evidence
-    from raft_dissect.values import Place
+
+_NOW = Place(NEVER_NS, 0)
+"""Only what lasts until the end of the capture includes this moment."""
+
+
+class _Lost(NamedTuple):
+    """The peers with which the observer has no contact at one moment."""
+
+    missing: Sequence[Absence]
+    blocked: tuple[ServerName, ...] = ()
+    """The running servers with which the capturing server cannot exchange Raft messages."""
+
+    @property
+    def since(self) -> Place:
+        return max(absence.begun for absence in self.missing)
+
+    @property
+    def names(self) -> tuple[ServerName, ...]:
+        return tuple(absence.server for absence in self.missing)
+
+    def text(self, *, is_ongoing: bool) -> str:
+        text = describe(self.missing, is_ongoing=is_ongoing)
+        verb = "is" if is_ongoing else "was"
+        return f"{text}, and the link to {servers(self.blocked)} {verb} blocked" if self.blocked else text
+
+
+def _lost_at(facts: ClusterFacts, moment: Place) -> _Lost | None:
+    """Return the lost peers, if no single one explains why no leader is visible."""
+    missing = {a.server: a for a in facts.absences if a.overlaps(moment, moment) and a.server != facts.vantage}
+    faults = [
+        fault
+        for fault in facts.link_faults
+        if fault.place <= moment <= (fault.ended or moment) and fault.kind != "loss" and not fault.raft_flows
+        if facts.vantage in (fault.sender, fault.receiver)
+    ]
+    peers = (name for fault in faults for name in (fault.sender, fault.receiver))
+    blocked = tuple(dict.fromkeys(name for name in peers if name != facts.vantage and name not in missing))
+    is_in_doubt = not facts.confirmed or any(absence.evidence == "isolated" for absence in missing.values())
+    if not missing or not (is_in_doubt or blocked or len(missing) > 1):
+        return None
+    return _Lost(list(missing.values()), blocked)
 
 
 def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield a finding if no leader is visible and several peers are missing, unless the quorum is provably lost."""
-    found = health(facts)
-    missing = [absence for absence in facts.absences if absence.ended is None and absence.server != facts.vantage]
-    names = tuple(absence.server for absence in missing)
-    blocked = _blocked_peers(facts, names) if missing else ()
-    isolated = [absence for absence in missing if absence.evidence == "isolated"]
-    if found.leader is not None and isolated:
+    lost = _lost_at(facts, _NOW)
+    if lost is None:
+        return
+    found, (missing, blocked), names = health(facts), lost, lost.names
+    if found.leader is not None and (isolated := [absence for absence in missing if absence.evidence == "isolated"]):
         yield _unanswered(facts, isolated)
-    least = 2 if facts.confirmed and not isolated else 1
-    if found.leader is not None or found.state == "no_leader" or len(names + blocked) < least:
+    if found.leader is not None or found.state == "no_leader":
         return
     observers = _observers(facts, names)
-    links = f", and the link to {servers(blocked)} is blocked" if blocked else ""
     hedge = "" if facts.confirmed else "No Raft traffic was seen, so these hosts are only assumed to be a cluster."
     advice = Advice(bring_back(found.members._replace(missing=tuple(missing))))
     if blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in missing):
@@ -43,87 +80,66 @@ def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
     yield Finding.of(
         severity="problem" if len(names + blocked) > 1 else "warning",
         kind="peers_down",
-        description=Description(f"no leader is visible {_where(facts)}", f"{describe(missing)}{links}", context=hedge),
+        description=Description(f"no leader is visible {_where(facts)}", lost.text(is_ongoing=True), context=hedge),
         advice=advice,
         servers=(*observers, *names),
         evidence=sorted(absence.place for absence in missing),
     )
 
 
-def past_silences(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Yield the latest ended periods without a visible leader that no single server or failed link explains."""
+def past_silences(facts: ClusterFacts) -> Iterator[Finding]:
+    """Yield the latest ended periods without a visible leader that no single server or link explains."""
     gaps = [gap for gap in facts.leader_unknown if gap.cause in ("one_place", "voter_has_leader")]
     past = (absence for absence in facts.absences if absence.evidence == "isolated" and absence.ended)
     if while_led := [absence for absence in past if not any(absence.overlaps(gap.first, gap.last) for gap in gaps)]:
         yield _unanswered(facts, while_led)
     for gap in gaps[-MAX_SEPARATE_FINDINGS:]:
         before, after = facts.leader_at(gap.first), facts.leader_at(gap.last)
-        missing = [absence for absence in facts.absences if absence.overlaps(gap.first, gap.last)]
+        ends = [absence.ended for absence in facts.absences if absence.overlaps(gap.first, gap.last)]
         faults = (fault for fault in facts.link_faults if fault.place <= gap.last)
-        if any(fault.ended is None or fault.ended >= gap.first for fault in faults):
-            continue
-        if after is not None and (isolated := [absence for absence in missing if absence.evidence == "isolated"]):
-            yield _lost_contact(facts, gap, isolated)
-        elif before and after and not missing and gap.first.file == gap.last.file and _is_outage(facts, gap):
-            if _fell_silent(before.leader, gap, evidence):
-                yield _silent_leader(gap, before.leader, after.leader)
-        elif lost := _lost_together(facts, gap, missing):
-            yield _lost_contact(facts, gap._replace(last=min(gap.last, lost[0])), lost[1])
+        ends += [fault.ended for fault in faults if fault.ended is None or fault.ended >= gap.first]
+        if not ends and before and after and _is_outage(facts, gap):
+            yield _silent_leader(gap, before.leader, after.leader)
+        elif after is not None or _lost_at(facts, _NOW) is None:
+            moments = {min(end or gap.last, gap.last) for end in ends if end or after}
+            yield from _worst_loss(facts, gap, sorted(moments, reverse=True))
 
 
-def _lost_together(
-    facts: ClusterFacts, gap: LeaderUnknown, missing: Sequence[Absence]
-) -> tuple[Place, list[Absence]] | None:
-    """Return the last moment of a period at which two peers were missing, and their absences, unless they still are."""
-    peers = [absence for absence in missing if absence.server != facts.vantage and absence.kind != "cut_off"]
-    if len(peers) < len(missing) or sum(absence.ended is None for absence in peers) > 1:
-        return None
-    for end in sorted((absence.ended for absence in peers if absence.ended is not None), reverse=True):
-        last = min(end, gap.last)
-        together = [absence for absence in peers if absence.overlaps(last, last)]
-        since = max((gap.first, *(absence.begun for absence in together)))
-        if len({absence.server for absence in together}) > 1 and last.time_ns - since.time_ns >= facts.timing.hung_ns:
-            return last, together
-    return None
+def _worst_loss(facts: ClusterFacts, gap: LeaderUnknown, moments: Sequence[Place]) -> Iterator[Finding]:
+    """Yield what `peers_down` would have reported at that moment of a period at which the most peers were lost."""
+    lasting = [
+        (moment, lost)
+        for moment in moments
+        if (lost := _lost_at(facts, moment))
+        and moment.time_ns - max(gap.first, lost.since).time_ns >= facts.timing.hung_ns
+    ]
+    if lasting:
+        moment, lost = max(lasting, key=lambda found: len(found[1].names + found[1].blocked))
+        summary = f"no leader was visible {_where(facts)} for {duration(seconds_between(gap.first, moment))}"
+        yield _lost_peers(facts, lost, summary, moment)
 
 
 def _is_outage(facts: ClusterFacts, gap: LeaderUnknown) -> bool:
     """Whether heartbeats paused for an election timeout. A much longer pause means that the observer was a spare."""
-    return facts.timing.hung_ns <= gap.last.time_ns - gap.first.time_ns <= facts.timing.election_ns
-
-
-def _fell_silent(leader: ServerName, gap: LeaderUnknown, evidence: Evidence) -> bool:
-    """Whether the leader paused for long enough to count as hung. In TLS, a gap may only lack a known pattern."""
-    pauses = evidence.raft_from(leader).gaps(gap.first.time_ns, gap.last.time_ns)
-    return any(
-        last is None or until is None or until.time_ns - last.time_ns >= evidence.timing.hung_ns
-        for last, until in pauses
-    )
-
-
-def _lost_contact(facts: ClusterFacts, gap: LeaderUnknown, missing: Sequence[Absence]) -> Finding:
-    summary = f"no leader was visible {_where(facts)} for {duration(seconds_between(gap.first, gap.last))}"
-    return _lost_peers(facts, missing, summary, gap.last)
+    length_ns = gap.last.time_ns - gap.first.time_ns
+    return gap.first.file == gap.last.file and facts.timing.hung_ns <= length_ns <= facts.timing.election_ns
 
 
 def _unanswered(facts: ClusterFacts, missing: Sequence[Absence]) -> Finding:
     """Describe a loss of contact that did not hide the leader. The absences are all ongoing, or have all ended."""
-    names, ended = tuple(dict.fromkeys(absence.server for absence in missing)), missing[-1].ended
+    lost, ended = _Lost(list({absence.server: absence for absence in missing}.values())), missing[-1].ended
     longest = max(seconds_of(facts, absence) for absence in missing)
-    summary = f"contact with {servers(names)} {'was' if ended else 'has been'} lost for {duration(longest)}"
-    return _lost_peers(facts, missing, summary, ended, "No other host responded, so the fault may be on either side.")
+    summary = f"contact with {servers(lost.names)} {'was' if ended else 'has been'} lost for {duration(longest)}"
+    return _lost_peers(facts, lost, summary, ended, "No other host responded, so the fault may be on either side.")
 
 
-def _lost_peers(
-    facts: ClusterFacts, missing: Sequence[Absence], summary: str, ended: Place | None, context: str = ""
-) -> Finding:
-    latest = {absence.server: absence for absence in missing}
-    names = tuple(latest)
+def _lost_peers(facts: ClusterFacts, lost: _Lost, summary: str, ended: Place | None, context: str = "") -> Finding:
+    missing, names = lost.missing, lost.names
     observers = _observers(facts, names)
     advice = Advice(f"check what {servers(names)} have in common: a host, a storage system, or a network")
-    if any(absence.evidence == "isolated" for absence in missing):
+    if lost.blocked or any(absence.evidence == "isolated" for absence in missing):
         advice = Advice(f"check {_own_side(observers)} first, then {servers(names)}")
-    description = Description(summary, describe(list(latest.values()), is_ongoing=not ended), context)
+    description = Description(summary, lost.text(is_ongoing=not ended), context)
     places = sorted(absence.place for absence in missing)
     return Finding.of("warning", "peers_down", description, advice, (*observers, *names), places, ended)
 
@@ -152,14 +168,6 @@ def _silent_leader(gap: LeaderUnknown, before: ServerName, after: ServerName) ->
 def _where(facts: ClusterFacts) -> str:
     """Name the capture point. Other servers that merely appear in the capture may well have a leader."""
     return "in this capture" if facts.vantage is None else f"from {server(facts.vantage)}"
-
-
-def _blocked_peers(facts: ClusterFacts, missing: Sequence[ServerName]) -> tuple[ServerName, ...]:
-    """Return the running servers with which the capturing server can no longer exchange Raft messages."""
-    lasting = (fault for fault in facts.link_faults if fault.ended is None and fault.kind != "loss")
-    links = [(fault.sender, fault.receiver) for fault in lasting if not fault.raft_flows]
-    peers = (name for link in links if facts.vantage in link for name in link)
-    return tuple(dict.fromkeys(name for name in peers if name != facts.vantage and name not in missing))
 
 
 def _observers(facts: ClusterFacts, missing: Sequence[ServerName]) -> tuple[ServerName, ...]:

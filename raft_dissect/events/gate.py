@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
-from raft_dissect.cluster.state.drops import is_blind
+from raft_dissect.cluster.state.observer import is_blind
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.diagnosis import confirmation, diagnose_cluster
 from raft_dissect.diagnosis.causes import flattened

@@ -163,7 +163,7 @@ def _confirmed(facts: ClusterFacts, ports: Collection[int]) -> ClusterFacts:
     if facts.confirmed or not all(split(address)[1] in map(str, ports) for address in addresses):
         return facts
     gap = facts.leader_unknown[-1]
-    return settled(facts._replace(confirmed=True), Leaderless(gap.first, gap.last, begins=True))
+    return settled(facts._replace(confirmed=True), [Leaderless(gap.first, gap.last, begins=True)])
 
 
 def _without_cluster(capture: CaptureFacts) -> Condition:

@@ -89,7 +89,9 @@ class EncryptedAnalysis:
         """Return the facts at `end_ns`. With `since_ns`, faults that ended long before that time may be omitted."""
         evidence = self.evidence(end_ns)
         leaderships = self._prolonged(tuple(self._leaderships(end_ns)), evidence.end)
-        gaps = list(_gaps(leaderships, Place(self._observations.first_ns, 0), evidence.end))
+        unreached = self._clusters.reach.facts(self._name_at)
+        first_ns = self._observations.first_ns or min((lost.place.time_ns for lost in unreached), default=end_ns)
+        gaps = list(_gaps(leaderships, Place(first_ns, 0), evidence.end))
         certain = [gap for gap in gaps if self._is_certain(gap, leaderships, evidence)]
         facts = ClusterFacts(
             servers=tuple(self._server(host, leaderships, evidence) for host in sorted(self.hosts)),
@@ -97,7 +99,7 @@ class EncryptedAnalysis:
             leaderless=tuple(certain),
             leader_unknown=tuple(_unknown(gap) for gap in gaps if gap not in certain),
             silences=tuple(sorted(self._silences(evidence), key=lambda silence: silence.place)),
-            unreached=self._clusters.reach.facts(self._name_at),
+            unreached=unreached,
             unresolved=self._clusters.reach.unresolved(self._name_at),
             backlogs=tuple(self._backlogs(leaderships, evidence)),
             end=evidence.end,
@@ -106,7 +108,7 @@ class EncryptedAnalysis:
             confirmed=self._is_confirmed,
         )
         facts = with_estimated_writes(facts, evidence, self._links)
-        return concluded(facts, evidence, gaps[-1] if gaps else None, since_ns)
+        return concluded(facts, evidence, gaps, since_ns)
 
     @property
     def _timing(self) -> Timing:

@@ -5,8 +5,8 @@ Silence alone is never evidence of a failure. It counts only if the server was s
 
 from __future__ import annotations
 
-from functools import cached_property
-from operator import attrgetter
+from functools import cached_property, reduce
+from operator import attrgetter, or_
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.servers.directory import hosts_of
@@ -187,6 +187,19 @@ class Evidence:
         """Return the times at which any host sent a packet, excluding the hosts of the given servers."""
         return self._of_hosts(self._observations.hosts.keys() - {host for name in names for host in self.hosts(name)})
 
+    @cached_property
+    def packets_by_host(self) -> list[tuple[ServerName, LifeSigns]]:
+        """Each host that sent a TCP packet, named after its server if it has one, and the times of its packets."""
+        return [(self.directory.on(host), self._of_hosts([host])) for host in self._observations.hosts]
+
+    def requests_from_undialled(self) -> Iterator[tuple[str, ServerName, LifeSigns]]:
+        """Yield the hosts to which nobody connects on a cluster port, with the server that they sent to, and when."""
+        routes = self._observations.routes
+        dialled = {split(address)[0] for address in routes if self.directory.at(address) is not None}
+        for listener, clients in self._ports:
+            for host in clients.keys() - dialled:
+                yield host, listener, self._signs([clients[host]], "sent")
+
     def raft_from(self, name: ServerName, receiver: ServerName | None = None) -> LifeSigns:
         """Return the times at which a server sent Raft traffic, optionally only to one receiver."""
         if (name, receiver) not in self._raft_from:
@@ -217,13 +230,8 @@ class Evidence:
         Its peers are then probably multi-homed too, and may respond from addresses that cannot be attributed to them.
         """
         is_multi_homed = any(len(event.hosts) > 1 for _, event in self.lifecycle)
-        routes = self._observations.routes if is_multi_homed else {}
-        ours = {
-            address: clients for address, clients in routes.items() if int(split(address)[1]) in self.directory.ports
-        }
-        listeners = {split(address)[0] for address in ours}
-        unknown = (route for clients in ours.values() for host, route in clients.items() if host not in listeners)
-        return self._signs(unknown, "sent")
+        requests = (sent for _, _, sent in self.requests_from_undialled()) if is_multi_homed else ()
+        return reduce(or_, requests, self._of_hosts(()))
 
     def process(self, name: ServerName) -> LifeSigns:
         """Return the times at which a server's process held a connection, and so existed, even if it was idle."""

@@ -21,7 +21,7 @@ from raft_dissect.cluster.state.causes import Episode, attempts, verdict
 from raft_dissect.cluster.state.down import closed_port, stopped
 from raft_dissect.cluster.state.handshakes import locked_out
 from raft_dissect.cluster.state.links import is_lossy
-from raft_dissect.cluster.state.observer import with_observer
+from raft_dissect.cluster.state.observer import Observers
 from raft_dissect.cluster.state.partitions import cut_off
 from raft_dissect.cluster.state.silent import silent
 from raft_dissect.util.units import NEVER_NS
@@ -51,24 +51,29 @@ def absences(
     Absences that ended before `since_ns` may be omitted.
     """
     losses = [fault for fault in facts.link_faults if fault.kind == "loss"]
-    on_links = [*locked_out(facts, evidence), *cut_off(facts, evidence)]
+    observers = Observers(outages, rebound, evidence)
+    on_links = [*locked_out(facts, evidence), *cut_off(facts, observers, evidence)]
+    by_end: dict[ServerName, list[Outage]] = {}
+    for outage in outages:
+        for end in (outage.sender, outage.receiver):
+            by_end.setdefault(end, []).append(outage)
     refusing = {failure.receiver for failure in facts.unreached if failure.kind == "refused"}
     found: list[Absence] = []
     for name in dict.fromkeys((*_suspects(facts, evidence), *(episode.server for episode in on_links))):
-        own = [outage for outage in outages if name in (outage.sender, outage.receiver)]
-        inbound = [outage for outage in own if outage.receiver == name]
-        unreached = [episode for outage in inbound for episode in _unreached(outage, evidence)]
+        own = by_end.get(name, ())
+        unreached = [episode for outage in own if outage.receiver == name for episode in _unreached(outage, evidence)]
         quiet = [
             episode
             for episode in silent(facts, name, evidence, since_ns)
             if not _is_undelivered(episode, own, evidence)
         ]
         blocked = [episode for episode in on_links if episode.server == name]
-        # Without packets from an interface, a failed connection attempt explains no more than a missing response.
-        inferred = (unreached, blocked, quiet) if evidence.sees_tcp else ([], blocked, [*unreached, *quiet])
+        vanished = [episode for episode in unreached if episode.attempts]
+        # A failed attempt that shows no outcome for any layer explains no more than a missing response.
+        inferred = vanished, blocked, [*(episode for episode in unreached if not episode.attempts), *quiet]
         closed = closed_port(name, evidence) if name in refusing else None
-        judged = partial(_judged, inbound, rebound, closed, evidence)
-        layered = judged(stopped(facts, name, evidence, since_ns))
+        judged = partial(_judged, observers, closed, evidence.end)
+        layered = list(judged(stopped(facts, name, evidence, since_ns)))
         for layer in inferred:
             merged = _merged(judged(layer))
             kept = [a for a in merged if not is_lossy(losses, {name}, a.begun, a.ended or evidence.end)]
@@ -77,23 +82,16 @@ def absences(
     return tuple(sorted(found, key=lambda absence: absence.begun))
 
 
-def _judged(
-    inbound: Sequence[Outage],
-    rebound: Sequence[Rebinding],
-    closed: Place | None,
-    evidence: Evidence,
-    episodes: Iterable[Episode],
-) -> list[Absence]:
+def _judged(observers: Observers, closed: Place | None, end: Place, episodes: Iterable[Episode]) -> Iterator[Absence]:
     """Complete the observations of one server's episodes. `closed` is the time since which it has not listened."""
-    found = []
     for episode in episodes:
-        is_closed = closed is not None and episode.overlaps(closed, evidence.end)
-        observed = episode.observing("port refused", "process answered") if is_closed else episode
-        found.append(absence_of(with_observer(observed, inbound, rebound, evidence)))
-    return [absence for absence in found if absence is not None]
+        is_closed = closed is not None and episode.overlaps(closed, end)
+        observed = observers.observe(episode.observing("port refused", "process answered") if is_closed else episode)
+        if observed is not None and (absence := _absence(observed)):
+            yield absence
 
 
-def absence_of(episode: Episode) -> Absence | None:
+def _absence(episode: Episode) -> Absence | None:
     """Return the verdict on an episode as an absence; None if the episode does not show that the server is missing."""
     cause, remaining = verdict(episode.attempts)
     name, _, place, begun, ended, shown, reached, unwatched = episode
@@ -141,7 +139,7 @@ def is_hang_of_replaced_leader(absence: Absence, facts: ClusterFacts) -> bool:
 def _unreached(outage: Outage, evidence: Evidence) -> Iterator[Episode]:
     """Yield an episode if the receiver's host sent no packet while the attempts to reach it failed."""
     name, first = outage.receiver, outage.first
-    if not evidence.sees_tcp:
+    if not evidence.sees_tcp and all(failure.kind != "unresolved" for failure in outage.failures):
         if name != evidence.vantage and (sum(failure.times for failure in outage.failures) > 1 or evidence.links(name)):
             yield Episode(name, attempts(), first, first, outage.ended)
         return
@@ -174,12 +172,15 @@ def _is_undelivered(episode: Episode, outages: Sequence[Outage], evidence: Evide
     """Whether requests or responses were being lost, so that the silence is no attempt to reach the process."""
     if "link unanswered" in episode.attempts or not evidence.sees_tcp:
         return False
-    first_ns = episode.begun.time_ns
-    last_ns = min(first_ns + evidence.timing.campaign_ns, _until_ns(episode))
+    first_ns, until_ns = episode.begun.time_ns, _until_ns(episode)
+    last_ns = min(first_ns + evidence.timing.campaign_ns, until_ns)
     # A server whose own segments were lost from the start stays silent until TCP retransmits them.
-    own = (outage.first.time_ns for outage in outages if outage.sender == episode.server)
-    is_stuck = any(abs(time_ns - first_ns) <= evidence.timing.pause_ns for time_ns in own)
-    return is_stuck or any(outage.overlaps(first_ns, last_ns) and outage.is_up for outage in outages)
+    own = [outage for outage in outages if outage.sender == episode.server]
+    is_stuck = any(abs(outage.first.time_ns - first_ns) <= evidence.timing.pause_ns for outage in own)
+    return is_stuck or any(
+        outage.is_up and outage.overlaps(first_ns, until_ns if outage in own and not outage.ended else last_ns)
+        for outage in outages
+    )
 
 
 def _merged(found: Iterable[Absence]) -> list[Absence]:

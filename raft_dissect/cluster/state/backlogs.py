@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import Backlog
+from raft_dissect.cluster.state.observer import is_blind
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
@@ -42,7 +43,18 @@ def backlogs(facts: ClusterFacts, evidence: Evidence) -> tuple[Backlog, ...]:
     found = (*(backlog for backlog in facts.backlogs if not _follows_returns(backlog, facts)), *_acknowledged(facts))
     known = missing | {backlog.follower for backlog in found}
     transfers = {backlog.follower: backlog for backlog in _transfers(facts, evidence) if backlog.follower not in known}
-    return (*(backlog for backlog in found if backlog.follower not in missing), *transfers.values())
+    found = (*(backlog for backlog in found if backlog.follower not in missing), *transfers.values())
+    return tuple(backlog for backlog in found if not evidence.has_drops or _is_observable(backlog, facts, evidence))
+
+
+def _is_observable(backlog: Backlog, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether acknowledgements that the capture dropped cannot explain the lag. A rejection proves it."""
+    if any(catch_up.follower == backlog.follower and catch_up.finished is None for catch_up in facts.catch_ups):
+        return True
+    waits = (pair.behind_since_ns for pair in facts.replication if pair.follower == backlog.follower)
+    # A stream is readable again only some seconds after a gap.
+    is_lost = any(evidence.drops.within(ns - thresholds.RETRY_NS, ns + facts.timing.following_ns) for ns in waits if ns)
+    return not is_blind(evidence) and not (is_lost and backlog.evidence == "entries")
 
 
 def _transfers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Backlog]:

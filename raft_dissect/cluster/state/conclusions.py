@@ -5,14 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.state import drops
 from raft_dissect.cluster.state.absences import absences
 from raft_dissect.cluster.state.addressing import rebindings, with_sought_members
 from raft_dissect.cluster.state.backlogs import backlogs, is_congested
 from raft_dissect.cluster.state.forgotten import with_forgotten
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.links import blocked_links, lossy_links, outages, silent_links
+from raft_dissect.cluster.state.observer import capture_point, observable
 from raft_dissect.cluster.state.rosters import with_rosters
+from raft_dissect.values import Place
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -22,13 +23,16 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.state.links import Outage
     from raft_dissect.cluster.timing import Timing
 
+_FROM_SILENCE = ("unanswered", "unacknowledged", "untaken", "unresolved")
+"""Kinds of `Unreached` that a single dropped response can cause or prolong."""
+
 
 def concluded(
-    facts: ClusterFacts, evidence: Evidence, last_gap: Leaderless | None, since_ns: int | None = None
+    facts: ClusterFacts, evidence: Evidence, gaps: Sequence[Leaderless], since_ns: int | None = None
 ) -> ClusterFacts:
     """Return the facts extended by the state of each link, each server and the cluster.
 
-    `last_gap` is the latest period without a visible leader. With `since_ns`, faults that ended long before that time
+    `gaps` are the periods without a visible leader. With `since_ns`, faults that ended long before that time
     may be omitted.
     """
     recent_ns = 0 if since_ns is None else since_ns - thresholds.RECENT_NS
@@ -38,12 +42,11 @@ def concluded(
         traced = {name for name, _ in evidence.lifecycle}  # a traced process is one server, whatever its addresses
         facts = facts._replace(two_hosts=tuple(found for found in facts.two_hosts if found.server not in traced))
     facts = facts._replace(rebindings=rebindings(facts, evidence))
-    if _vantage_is_flooded(facts, evidence):
-        evidence.vantage = None
+    evidence.vantage = capture_point(facts, evidence)
     facts = with_rosters(facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp), evidence)
     facts = facts._replace(confirmed=facts.confirmed or bool(facts.rosters))
     if evidence.has_drops:
-        facts = drops.without_dropped_responses(facts, evidence)
+        facts = _observable_attempts(facts, evidence)
     # Failed attempts at a server's former address do not show that it is missing.
     failures = (failure for failure in facts.unreached if not failure.elsewhere and not _is_congestion(failure, facts))
     current = facts._replace(unreached=tuple(failures))
@@ -54,32 +57,26 @@ def concluded(
     rebound = facts.rebindings
     faults = tuple(fault for fault in faults if not any(_is_misaddressed(fault, found) for found in rebound))
     faults = with_forgotten(faults, current.unreached, evidence)
-    if evidence.has_drops:
-        faults = drops.observed_faults(faults, evidence)
     current = current._replace(silences=silences, link_faults=tuple(sorted(faults, key=lambda fault: fault.place)))
     missing = absences(current, failed, rebound, evidence, recent_ns)
-    if evidence.has_drops:
-        missing = tuple(drops.observed_absences(missing, evidence))
     facts = facts._replace(silences=silences, link_faults=current.link_faults, absences=missing)
-    facts = facts._replace(backlogs=backlogs(facts, evidence))
-    if not evidence.has_drops:
-        return settled(facts, last_gap, evidence)
-    facts = facts._replace(backlogs=tuple(drops.observed_backlogs(facts, evidence)))
-    return drops.with_observed_leaderless(settled(facts, last_gap, evidence), evidence)
+    return settled(facts._replace(backlogs=backlogs(facts, evidence)), gaps, evidence)
 
 
-def _vantage_is_flooded(facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether the capture only appears to be taken at a leader, because a switch floods packets to its vanished host.
-
-    A capture taken at the leader would show messages to several followers, and the leader's host would not be silent.
-    """
-    name = evidence.vantage
-    failures = [failure for failure in facts.unreached if failure.receiver == name]
-    if name is None or not failures or evidence.lifecycle or all(led.leader != name for led in facts.leaders):
-        return False
-    followers = {link.receiver for link in evidence.links(name) if link.sender == name}
-    is_silent = evidence.packets(name).first_from(failures[0].place.time_ns + thresholds.IN_FLIGHT_NS) is None
-    return is_silent and len(followers) == 1 and any(failure.sender not in followers for failure in failures)
+def _observable_attempts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
+    """Return the facts without the attempts whose responses the capture may have dropped."""
+    unreached = (
+        failure
+        for failure in facts.unreached
+        if failure.kind not in _FROM_SILENCE or observable(failure.place, failure.ended or failure.last, evidence)
+    )
+    silences = []
+    for silence in facts.silences:
+        last = silence.ended or evidence.end
+        first = min(Place(last.time_ns - round(silence.seconds * 1e9), 0), silence.place)
+        if seen := observable(first, last, evidence):
+            silences.append(silence._replace(seconds=min(silence.seconds, (seen[1].time_ns - seen[0].time_ns) / 1e9)))
+    return facts._replace(unreached=tuple(unreached), silences=tuple(silences))
 
 
 def _is_misaddressed(fault: LinkFault, rebinding: Rebinding) -> bool:

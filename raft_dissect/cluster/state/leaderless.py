@@ -2,48 +2,112 @@
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import Leaderless, LeaderUnknown
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.links import is_lossy
+from raft_dissect.cluster.state.observer import observable
 from raft_dissect.cluster.state.quorum import quorum, shortages
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, LeaderUnknownCause, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.cluster.state.quorum import Quorum, Shortage
 
 
-def settled(facts: ClusterFacts, last: Leaderless | None, evidence: Evidence | None = None) -> ClusterFacts:
-    """Assign each period without a visible leader to `leaderless` or `leader_unknown`; `last` is the latest one.
+def settled(facts: ClusterFacts, gaps: Sequence[Leaderless], evidence: Evidence | None = None) -> ClusterFacts:
+    """Assign each period without a visible leader to `leaderless` or `leader_unknown`.
 
+    `facts.leader_unknown` has those of the `gaps` in which the messages alone do not rule out a leader.
     Invariant: a period that counts as leaderless while it lasts still does after it has ended.
     """
-    own = _absences_of_observers(facts)
-    hidden = [gap for gap in facts.leaderless if _observer_was_missing(facts, gap, own) or _is_stall(facts, gap)]
-    is_open = last is not None and last.ended_by == "capture_end"
-    verdict = _verdict(facts, last, evidence) if last is not None and is_open else None
-    if last is not None and is_open and not verdict and _awaits_election(facts, last, evidence):
-        verdict = True
-    if last is not None and verdict is False and last in facts.leaderless and last not in hidden:
-        hidden.append(last)
-    unknown = [*facts.leader_unknown, *(LeaderUnknown(gap.first, gap.last, "one_place") for gap in hidden)]
-    ended = [gap for gap in unknown if last is None or not is_open or gap.first != last.first]
-    originals = {gap.first: gap for gap in hidden}
-    proven = {gap.first: originals.get(gap.first, gap) for gap in _past_outages(facts, ended, evidence)}
-    if last is not None and verdict:
-        proven[last.first] = _since_sole_voter_stopped(facts, last)
-    if not hidden and not proven:
-        return facts
-    leaderless = {gap.first: gap for gap in facts.leaderless if gap.first not in originals} | proven
-    return facts._replace(
-        leaderless=tuple(sorted(leaderless.values())),
-        leader_unknown=tuple(sorted(gap for gap in unknown if gap.first not in proven)),
-    )
+    doubts = {gap.first: gap.cause for gap in facts.leader_unknown}
+    periods, leaderless, unknown = _Periods(facts, evidence), [], []
+    for gap in gaps:
+        seen = (gap.first, gap.last) if evidence is None else observable(gap.first, gap.last, evidence)
+        found = "dropped" if seen is None else periods.judge(gap, doubts.get(gap.first))
+        if not isinstance(found, Leaderless):
+            unknown.append(LeaderUnknown(gap.first, gap.last, found))
+        elif seen is not None and seen != gap[:2]:
+            last = gap.last if gap.ended_by == "capture_end" else seen[1]
+            leaderless.append(found._replace(first=max(found.first, seen[0]), last=last))
+        else:
+            leaderless.append(found)
+    return facts._replace(leaderless=tuple(leaderless), leader_unknown=tuple(unknown))
+
+
+class _Periods:
+    def __init__(self, facts: ClusterFacts, evidence: Evidence | None) -> None:
+        self._facts, self._evidence = facts, evidence
+        observers = _observers(facts)
+        self._blinding = [a for a in facts.absences if a.server in observers or a.evidence == "isolated"]
+        """The absences during which the observer may have been at fault."""
+
+    def judge(self, gap: Leaderless, doubt: LeaderUnknownCause | None) -> Leaderless | LeaderUnknownCause:
+        """Return the period if it was leaderless, and otherwise the reason why that is unknown."""
+        is_open = gap.ended_by == "capture_end"
+        verdict = self._verdict(gap) if is_open else None
+        if verdict:
+            return _since_sole_voter_stopped(self._facts, gap)
+        if doubt is None and verdict is None and self._is_observed(gap) and not _is_stall(self._facts, gap):
+            return gap
+        if not any(self._verdict(gap._replace(last=last)) for last in self._without_quorum(gap, doubt)):
+            return doubt or "one_place"
+        return _since_sole_voter_stopped(self._facts, gap) if is_open else gap
+
+    @cached_property
+    def _shortages(self) -> list[Shortage]:
+        return list(shortages(self._facts))
+
+    def _without_quorum(self, gap: Leaderless, doubt: LeaderUnknownCause | None) -> Iterator[Place]:
+        """Yield the last moment of each loss of quorum in a period, which decides about the whole period.
+
+        An ongoing period counts only while the voters have not had the time to elect a leader that would be visible.
+        """
+        is_open = gap.ended_by == "capture_end"
+        if doubt in ("unseen_leader", "unreadable") or (is_open and doubt not in (None, "one_place")):
+            return
+        since_ns = gap.last.time_ns - self._facts.timing.election_ns if is_open else 0
+        for first, ended, _ in self._shortages:
+            last_ns = min(gap.last, ended or gap.last).time_ns
+            if last_ns >= max(since_ns, max(gap.first, first).time_ns + thresholds.TOGETHER_NS):
+                yield Place(last_ns - 1, 0)
+
+    def _is_observed(self, gap: Leaderless) -> bool:
+        """Whether the observer would have seen a leader: it was running and reachable, or other servers campaigned."""
+        facts, before = self._facts, self._facts.leader_at(gap.first) if self._blinding else None
+        is_brief = gap.last.time_ns - gap.first.time_ns <= facts.election_timeout_seconds * 2e9
+        exempt = before.leader if before is not None and (is_brief or facts.vantage is None) else None
+        is_blind = any(
+            absence.overlaps(gap.first, gap.last) and (absence.server != exempt or absence.evidence == "isolated")
+            for absence in self._blinding
+        )
+        return not is_blind or _others_kept_campaigning(facts, gap)
+
+    def _verdict(self, gap: Leaderless) -> bool | None:
+        """Decide whether the cluster is leaderless at the end of a period.
+
+        Return True if no leader is possible, False if the capture cannot show whether there is one, and None if the
+        servers' absences are inconclusive.
+        """
+        facts, evidence = self._facts, self._evidence
+        members = quorum(facts, gap.last)
+        stopped = tuple(absence for absence in members.missing if absence.evidence in ("refused", "exited"))
+        if members.is_known and members._replace(missing=stopped).lacking:
+            return True  # a refusal is a response, so no fault at the capture point can explain it
+        if _no_connected_quorum(facts, members, gap, evidence):
+            return True
+        if not facts.confirmed or not self._is_observed(gap) or _is_flooded(facts, gap):
+            return False
+        if not (members.all_vote and members.lacking) and not _is_witnessed(facts, gap, evidence):
+            return False
+        return _lacks_voters(facts, members, gap) if members.surplus_voters < 0 else _has_voters(facts, members, gap)
 
 
 def _since_sole_voter_stopped(facts: ClusterFacts, gap: Leaderless) -> Leaderless:
@@ -52,61 +116,6 @@ def _since_sole_voter_stopped(facts: ClusterFacts, gap: Leaderless) -> Leaderles
     if len(members.voters) == 1 and members.missing and members.missing[0].begun > gap.first:
         return gap._replace(first=members.missing[0].begun, begins=False)
     return gap
-
-
-def _past_outages(facts: ClusterFacts, ended: list[LeaderUnknown], evidence: Evidence | None) -> Iterator[Leaderless]:
-    """Yield those of the ended periods that were leaderless, judged as of the last moment without a quorum."""
-    gaps = sorted(gap for gap in ended if gap.cause not in ("unseen_leader", "unreadable"))
-    for shortage in shortages(facts) if gaps else ():
-        for gap in gaps:
-            last = min(gap.last, shortage.ended or gap.last)
-            if last.time_ns - max(gap.first, shortage.first).time_ns < thresholds.TOGETHER_NS:
-                continue
-            whole = _as_leaderless(facts, gap)
-            if _verdict(facts, whole._replace(last=Place(last.time_ns - 1, 0)), evidence):
-                yield whole
-
-
-def _awaits_election(facts: ClusterFacts, gap: Leaderless, evidence: Evidence | None) -> bool:
-    """Whether a cluster was leaderless until enough voters returned, and has not had the time to elect a leader."""
-    since_ns = max(gap.last.time_ns - facts.timing.election_ns, gap.first.time_ns + thresholds.TOGETHER_NS)
-    if not any(absence.ended is not None and absence.ended.time_ns >= since_ns for absence in facts.absences):
-        return False
-    if any(other.first == gap.first and other.cause != "one_place" for other in facts.leader_unknown):
-        return False  # the capture might not show the new leader
-    ends = [shortage.ended.time_ns for shortage in shortages(facts) if shortage.ended is not None]
-    return bool(ends and ends[-1] >= since_ns and _verdict(facts, gap._replace(last=Place(ends[-1] - 1, 0)), evidence))
-
-
-def _as_leaderless(facts: ClusterFacts, gap: LeaderUnknown) -> Leaderless:
-    before, after = facts.leader_at(gap.first), facts.leader_at(gap.last)
-    is_same = before is not None and after is not None and (before.leader, before.term) == (after.leader, after.term)
-    return Leaderless(
-        first=gap.first,
-        last=gap.last,
-        cause="connection_lost" if before is not None and before.ended_by == "connection_lost" else "unknown",
-        ended_by="returned" if is_same else "elected",
-        elections=sum(not election.pre_vote for election in between(facts.elections, gap.first, gap.last)),
-        begins=before is None,
-    )
-
-
-def _absences_of_observers(facts: ClusterFacts) -> list[Absence]:
-    """Return the absences that may have hidden cluster traffic from the capture point."""
-    observers = _observers(facts)
-    return [absence for absence in facts.absences if absence.server in observers or absence.evidence == "isolated"]
-
-
-def _observer_was_missing(facts: ClusterFacts, gap: Leaderless, absences: list[Absence]) -> bool:
-    """Whether the capturing server itself had failed, so that the other servers may have had a leader."""
-    before = facts.leader_at(gap.first)
-    is_brief = gap.last.time_ns - gap.first.time_ns <= facts.election_timeout_seconds * 2e9
-    exempt = before.leader if before is not None and (is_brief or facts.vantage is None) else None
-    was_missing = any(
-        absence.overlaps(gap.first, gap.last) and (absence.server != exempt or absence.evidence == "isolated")
-        for absence in absences
-    )
-    return was_missing and not _others_kept_campaigning(facts, gap)
 
 
 def _others_kept_campaigning(facts: ClusterFacts, gap: Leaderless) -> bool:
@@ -140,14 +149,13 @@ def _is_stall(facts: ClusterFacts, gap: Leaderless) -> bool:
     return leader is not None and is_lossy(losses, {leader.leader}, gap.first, gap.last)
 
 
-def _no_connected_quorum(facts: ClusterFacts, gap: Leaderless, evidence: Evidence | None) -> bool:
+def _no_connected_quorum(facts: ClusterFacts, members: Quorum, gap: Leaderless, evidence: Evidence | None) -> bool:
     """Whether server failures and blocked links together leave no voter that can reach a majority."""
     blocked = {
         frozenset((fault.sender, fault.receiver))
         for fault in facts.link_faults
         if fault.ended is None and fault.kind in ("rejected", "filtered", "blocked") and not fault.raft_flows
     }
-    members = quorum(facts, gap.last)
     if not blocked or not facts.confirmed or not members.shows_all:
         return False
     failed = {absence.server for absence in members.missing if absence.kind in ("down", "gone", "hung")}
@@ -159,15 +167,15 @@ def _no_connected_quorum(facts: ClusterFacts, gap: Leaderless, evidence: Evidenc
         return leader is not None and leader.leader == facts.vantage and bool(failed) and len(lost) == 2 and is_long
     running = [name for name in members.voters if name not in failed]
     reach = (sum(frozenset((name, other)) not in blocked for other in running) for name in running)
-    are_all = members.is_known or (evidence is not None and _addressed_all(facts, gap, evidence))
+    are_all = members.is_known or (evidence is not None and _addressed_all(facts, set(members.voters), gap, evidence))
     return are_all and max(reach, default=0) < members.needed
 
 
-def _addressed_all(facts: ClusterFacts, gap: Leaderless, evidence: Evidence) -> bool:
+def _addressed_all(facts: ClusterFacts, voters: set[ServerName], gap: Leaderless, evidence: Evidence) -> bool:
     """Whether all voters are known, because a leader, a candidate or a client seeking the leader contacted them all."""
     if facts.vantage is not None and any(leadership.leader == facts.vantage for leadership in facts.leaders):
         return True
-    voters, since_ns = set(quorum(facts, gap.last).voters), gap.first.time_ns + thresholds.TOGETHER_NS
+    since_ns = gap.first.time_ns + thresholds.TOGETHER_NS
     if any(listener not in voters for _, listener, _ in evidence.contacts):
         return False
     tried = {(failure.sender, failure.receiver) for failure in facts.unreached if failure.place.time_ns >= since_ns}
@@ -219,33 +227,22 @@ def _was_captured_at(name: ServerName, facts: ClusterFacts) -> bool:
     )
 
 
-def _verdict(facts: ClusterFacts, gap: Leaderless, evidence: Evidence | None) -> bool | None:
-    """Decide whether the cluster is leaderless at the end of a period.
+def _has_voters(facts: ClusterFacts, members: Quorum, gap: Leaderless) -> bool | None:
+    """Return the verdict on a period at whose end enough of the visible servers run."""
+    # dqlite has three voters by default, so two missing servers explain a long wait where the roles are unknown.
+    is_long = gap.last.time_ns - gap.first.time_ns >= facts.timing.election_ns
+    if not members.all_vote and len(members.missing) > 1 and is_long and facts.leaders:
+        return True
+    sees_two = sum(server.first_seen is not None for server in facts.servers) <= 2
+    # The observer may be the only one that lost the leader, unless another voter is campaigning too.
+    others_ask = any(e.candidate != facts.vantage for e in facts.elections if e.place >= gap.first)
+    is_alone = facts.vantage is not None and not others_ask and not members.missing
+    return False if is_alone or (sees_two and _observers(facts)) else None
 
-    Return True if no leader is possible, False if the capture cannot show whether there is one, and None if the
-    servers' absences are inconclusive.
-    """
-    members = quorum(facts, gap.last)
-    stopped = tuple(absence for absence in members.missing if absence.evidence in ("refused", "exited"))
-    if (members.is_known and members._replace(missing=stopped).lacking) or _no_connected_quorum(facts, gap, evidence):
-        return True  # a refusal is a response, so no fault at the capture point can explain it
-    is_blind = _observer_was_missing(facts, gap, _absences_of_observers(facts))
-    if is_blind or not facts.confirmed or _is_flooded(facts, gap):
-        return False
-    if not (members.all_vote and members.lacking) and not _is_witnessed(facts, gap, evidence):
-        return False
-    kinds = {absence.kind for absence in members.missing}
-    if members.surplus_voters >= 0:
-        # dqlite has three voters by default, so two missing servers explain a long wait where the roles are unknown.
-        is_long = gap.last.time_ns - gap.first.time_ns >= facts.timing.election_ns
-        if not members.all_vote and len(members.missing) > 1 and is_long and facts.leaders:
-            return True
-        sees_two = sum(server.first_seen is not None for server in facts.servers) <= 2
-        # The observer may be the only one that lost the leader, unless another voter is campaigning too.
-        others_ask = any(e.candidate != facts.vantage for e in facts.elections if e.place >= gap.first)
-        is_alone = facts.vantage is not None and not others_ask and not members.missing
-        return False if is_alone or (sees_two and _observers(facts)) else None
-    if kinds == {"unresponsive"} and facts.vantage is not None:
+
+def _lacks_voters(facts: ClusterFacts, members: Quorum, gap: Leaderless) -> bool:
+    """Return the verdict on a period at whose end too few of the visible servers run."""
+    if {absence.kind for absence in members.missing} == {"unresponsive"} and facts.vantage is not None:
         return False  # the others may have a quorum without the observer
     missing = {absence.server for absence in members.missing}
     # Two visible servers may not be the whole cluster. Only their vote requests would reveal further voters, and a

@@ -1,83 +1,229 @@
-"""Observe whether the servers that tried to reach a peer could have received its response.
+"""What the observer could see: where the capture was taken, when it was complete, and whether responses could arrive.
 
 Raft responds on a connection that the peer opens. A server that nobody can reach therefore gets no response from
 healthy peers, and a server whose own link is down sees all other hosts vanish.
+
+Invariant: silence is an outcome only while the capture is complete, and counts against a peer only while a witness
+reaches the observer. Refusals, exits and ICMP errors are observed directly, and need neither.
 """
 
 from __future__ import annotations
 
+from functools import cache, cached_property, partial
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.state.causes import attempts
 from raft_dissect.util.units import NEVER_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
-    from raft_dissect.cluster.facts import Rebinding, ServerName
-    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.cluster.facts import ClusterFacts, Rebinding, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence, LifeSigns
     from raft_dissect.cluster.state.causes import Episode
     from raft_dissect.cluster.state.links import Outage
+    from raft_dissect.values import Place
+
+    _Signs = Sequence[tuple[ServerName, LifeSigns]]
+
+_DIRECT = attempts("port refused", "port reset", "process exited")
+_FROM_ACTIVITY = attempts("raft answered", "link unanswered")
+"""A stream counts as active throughout a gap in the capture, so that a hung server would seem to be cut off."""
+_Period = tuple[int, int]
 
 
-def with_observer(
-    episode: Episode, outages: Sequence[Outage], rebound: Sequence[Rebinding], evidence: Evidence
-) -> Episode:
-    """Add what is known about the addresses and the reachability of both sides; `outages` are those to the server."""
-    name, until = episode.server, episode.ended or evidence.end
-    misaddressed = {name for found in rebound if episode.overlaps(found.first, found.last) for name in found.servers}
-    senders = {link.sender for link in evidence.links(name) if link.receiver == name}
-    if name in misaddressed:
-        return episode.observing("address rebound", "observer answered")
-    if misaddressed and misaddressed >= senders | {outage.sender for outage in outages}:
-        return episode._replace(attempts=episode.attempts - {"observer answered"} | {"observer rebound"})
-    if "observer answered" in episode.attempts or episode.evidence == "isolated":
-        return episode
-    since_ns = episode.begun.time_ns - evidence.timing.following_ns
-    failing = [outage for outage in outages if outage.overlaps(since_ns, until.time_ns)]
-    observers = {sender for sender in senders if evidence.raft_from(sender, name).within(since_ns, until.time_ns)}
-    observers |= {outage.sender for outage in failing}
-    is_answered = (
-        not observers
-        or (failing and _hears_other_hosts(episode, failing, evidence))
-        or any(_is_reached(observer, episode, evidence) for observer in observers)
+def capture_point(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
+    """Return the server at which the capture was taken; None if it was taken elsewhere, or if that is unknown.
+
+    A switch floods the packets for a vanished leader, which is then common to all captured traffic. A capture taken at
+    the leader would show messages to several followers, and the leader's host would not be silent.
+    """
+    name = evidence.vantage
+    failures = [failure for failure in facts.unreached if failure.receiver == name]
+    if name is None or not failures or evidence.lifecycle or all(led.leader != name for led in facts.leaders):
+        return name
+    followers = {link.receiver for link in evidence.links(name) if link.sender == name}
+    is_silent = evidence.packets(name).first_from(failures[0].place.time_ns + thresholds.IN_FLIGHT_NS) is None
+    is_flooded = is_silent and len(followers) == 1 and any(failure.sender not in followers for failure in failures)
+    return None if is_flooded else name
+
+
+def observable(first: Place, last: Place, evidence: Evidence) -> tuple[Place, Place] | None:
+    """Trim a silent period so that it starts and ends with a long stretch in which the capture dropped no packets.
+
+    Return None if the period contains drops and has no such stretch.
+    """
+    if not evidence.has_drops or not evidence.drops.within(first.time_ns, last.time_ns):
+        return first, last
+    complete = (
+        (max(gap.since or first, first), min(gap.until or last, last))
+        for gap in evidence.drops.gaps(first.time_ns, last.time_ns)
     )
-    return episode.observing("observer answered") if is_answered else episode
+    long = [(since, until) for since, until in complete if until.time_ns - since.time_ns >= evidence.timing.hung_ns]
+    return (long[0][0], long[-1][1]) if long else None
 
 
-def _while_failing(episode: Episode) -> tuple[int, int]:
+def is_blind(evidence: Evidence) -> bool:
+    """Whether the capture dropped packets in its last seconds, so that it cannot show the present state."""
+    end_ns = evidence.end.time_ns
+    return evidence.has_drops and evidence.drops.within(end_ns - evidence.timing.hung_ns, end_ns) is not None
+
+
+class Observers:
+    """The servers that made the attempts. They are suspects too, until a witness clears them."""
+
+    def __init__(self, outages: Sequence[Outage], rebound: Sequence[Rebinding], evidence: Evidence) -> None:
+        self._rebound, self._evidence = rebound, evidence
+        self._outages: dict[ServerName, dict[ServerName, list[Outage]]] = {}
+        """By receiver and sender."""
+        for outage in outages:
+            self._outages.setdefault(outage.receiver, {}).setdefault(outage.sender, []).append(outage)
+        self._inbound, self._responses = cache(partial(_inbound, evidence)), cache(partial(_responses, evidence))
+
+    def observe(self, episode: Episode) -> Episode | None:
+        """Return the observable part of an episode, with the outcomes for both addresses and for the observer."""
+        seen = episode if episode.attempts & _DIRECT else self._without_drops(episode)
+        return seen and self._with_observer(seen)
+
+    def loses_packets(self, name: ServerName, peers: Collection[ServerName], first: Place, last: Place) -> bool:
+        """Whether a server's own packets to any of some peers went unanswered in a period."""
+        return any(self._failing(name, peer, (first.time_ns, last.time_ns)) for peer in peers)
+
+    def _without_drops(self, episode: Episode) -> Episode | None:
+        period = episode.begun, episode.ended or self._evidence.end
+        seen = observable(*period, self._evidence)
+        if seen is None or seen == period:
+            return seen and episode
+        first, last = seen
+        return episode._replace(
+            attempts=episode.attempts - _FROM_ACTIVITY if episode.evidence == "silence" else episode.attempts,
+            place=max(episode.place, first),
+            begun=first,
+            ended=episode.ended and last,
+        )
+
+    def _with_observer(self, episode: Episode) -> Episode:
+        evidence, name = self._evidence, episode.server
+        misaddressed = {
+            n for found in self._rebound if episode.overlaps(found.first, found.last) for n in found.servers
+        }
+        if name in misaddressed:
+            return episode.observing("address rebound", "observer answered")
+        period = episode.begun.time_ns - evidence.timing.following_ns, (episode.ended or evidence.end).time_ns
+        failing = [outage for sender in self._outages.get(name, ()) for outage in self._failing(sender, name, period)]
+        senders = {link.sender for link in evidence.links(name) if link.receiver == name}
+        observers = {sender for sender in senders if evidence.raft_from(sender, name).within(*period)}
+        observers |= {outage.sender for outage in failing}
+        if misaddressed and misaddressed >= (observers or senders):
+            return episode._replace(attempts=episode.attempts - {"observer answered"} | {"observer rebound"})
+        if "observer answered" in episode.attempts or episode.evidence == "isolated":
+            return episode
+        is_answered = (
+            not observers
+            or any(self._is_reached(observer, episode) for observer in observers)
+            or (failing and "raft unanswered" not in episode.attempts and self._has_link(episode, failing))
+        )
+        return episode.observing("observer answered") if is_answered else episode
+
+    def _failing(self, sender: ServerName, receiver: ServerName, period: _Period) -> list[Outage]:
+        return [outage for outage in self._outages.get(receiver, {}).get(sender, ()) if outage.overlaps(*period)]
+
+    def _is_reached(self, observer: ServerName, episode: Episode) -> bool:
+        """Whether a member could send to the observer's port during an episode."""
+        evidence, name = self._evidence, episode.server
+        is_delivered = "link answered" in episode.attempts or (
+            name == evidence.vantage and "host answered" in episode.attempts
+        )
+        # After an outage at the observer, new client connections work long before the peers' Raft connections do.
+        needs_raft = "raft unanswered" in episode.attempts and not is_delivered
+        if any(self._witnesses(observer, *found, episode) for found in self._inbound(observer, needs_raft)):
+            return True
+        if not is_delivered or self._may_have_moved(observer, episode):
+            return False
+        # The server's own connection to the observer counts. Had it broken, the capture would show retransmissions.
+        first_ns, last_ns = _while_failing(episode, evidence.end)
+        held = (connection for route in evidence.routes(observer, name) for connection in route.open)
+        return any(connection.is_established and connection.is_acknowledged for connection in held) or bool(
+            evidence.raft_from(name, observer).within(first_ns - evidence.timing.campaign_ns, last_ns)
+        )
+
+    def _has_link(self, episode: Episode, failing: Sequence[Outage]) -> bool:
+        """Whether a third host responded while TCP failed, which needs no listener on the observer's side."""
+        if any(failure.by is not None for outage in failing for failure in outage.failures):
+            return True
+        observer, *others = {outage.sender for outage in failing}
+        if others:
+            return True  # several hosts do not lose their links at once
+        if any(self._witnesses(observer, *found, episode) for found in self._responses(observer)):
+            return True
+        if self._may_have_moved(observer, episode):
+            return False
+        hosts = (found for found in self._evidence.packets_by_host if found[0] not in (observer, episode.server))
+        return any(self._witnesses(observer, *found, episode) for found in hosts)
+
+    def _witnesses(self, observer: ServerName, peer: ServerName, signs: LifeSigns, episode: Episode) -> bool:
+        """Whether a peer sent to the observer during an episode, while the link between the two worked.
+
+        Otherwise one fault at the observer, such as an address that alternates between two hosts, explains everything.
+        """
+        first_ns, last_ns = _while_failing(episode, self._evidence.end)
+        period = first_ns - thresholds.RETRY_NS, last_ns
+        # A failure towards the observer leaves its link intact, and one from it does not keep responses away.
+        ends = (peer, observer) if "raft unanswered" in episode.attempts else (observer, peer)
+        for outage in self._failing(*ends, period):
+            if any(failure.by is not None for failure in outage.failures) and outage.sender == observer:
+                continue  # the peer's side sent an error, so the packets arrived
+            if signs.within(first_ns, outage.first.time_ns - 1):
+                return True
+            first_ns = NEVER_NS if outage.ended is None else max(first_ns, outage.ended.time_ns + thresholds.RETRY_NS)
+        return signs.within(first_ns, last_ns) is not None
+
+    def _may_have_moved(self, observer: ServerName, episode: Episode) -> bool:
+        """Whether the packets of other hosts may be going to a second address of the observer, which no member knows.
+
+        The capture then shows requests to a peer from an address to which nobody connects.
+        """
+        is_dialled = bool(self._evidence.routes(observer))
+        return any(
+            listener != observer and (client != observer or is_dialled) and last >= episode.begun
+            for client, listener, last in self._from_unknown_addresses
+        )
+
+    @cached_property
+    def _from_unknown_addresses(self) -> list[tuple[ServerName, ServerName, Place]]:
+        """The client, the listener and the last request of each such route, except those to the capture point."""
+        evidence = self._evidence
+        return [
+            (evidence.directory.on(host), listener, last)
+            for host, listener, sent in evidence.requests_from_undialled()
+            if listener != evidence.vantage and (last := sent.last_until(evidence.end.time_ns))
+        ]
+
+
+def _inbound(evidence: Evidence, observer: ServerName, only_raft: bool) -> _Signs:
+    """Return the members that sent to a server's port, and when."""
+    senders = {link.sender for link in evidence.links(observer) if link.receiver == observer}
+    clients = () if only_raft else {client for client, listener, _ in evidence.contacts if listener == observer}
+    raft = [(peer, evidence.raft_from(peer, observer)) for peer in senders]
+    return raft + [(peer, evidence.at_port(observer, "sent", peer)) for peer in clients]
+
+
+def _responses(evidence: Evidence, observer: ServerName) -> _Signs:
+    """Return the members that responded to a server's connections or refused them, and when."""
+    peers = {listener for client, listener, _ in evidence.contacts if client == observer}
+    found = ((peer, evidence.at_port(peer, "refused") | evidence.at_port(peer, "served")) for peer in peers)
+    return [(peer, signs) for peer, signs in found if signs.first_from(0)]
+
+
+def _while_failing(episode: Episode, end: Place) -> _Period:
     """Return the part of an episode in which the fault surely lasted.
 
     After the observer's link recovers, TCP's backoff lets some peers return later than others.
     """
-    first_ns = episode.place.time_ns if "host unanswered" in episode.attempts else episode.begun.time_ns
-    last_ns = NEVER_NS if episode.ended is None else episode.ended.time_ns - thresholds.RETRY_NS
+    is_of_tcp = "host unanswered" in episode.attempts
+    first_ns = (episode.place if is_of_tcp else episode.begun).time_ns
+    # The last second of a capture may hold a segment that will turn out not to have been acknowledged.
+    margin_ns = thresholds.RETRY_NS if is_of_tcp or episode.ended else thresholds.JUST_NOW_NS
+    last_ns = (episode.ended or end).time_ns - margin_ns
     return first_ns + thresholds.TOGETHER_NS // 2, max(last_ns, first_ns + thresholds.TOGETHER_NS * 3 // 2)
-
-
-def _hears_other_hosts(episode: Episode, outages: Sequence[Outage], evidence: Evidence) -> bool:
-    """Whether a third host sent a packet while TCP failed, which needs no listener on the observer's side."""
-    senders = {outage.sender for outage in outages}
-    if len(senders) > 1 or any(failure.by is not None for outage in outages for failure in outage.failures):
-        return True
-    period = _while_failing(episode)
-    if evidence.packets_of_others({episode.server, *senders}).within(*period):
-        return True
-    # Without packets from an interface, only a refusal or a response shows another host.
-    peers = {listener for client, listener, _ in evidence.contacts if client in senders} - {episode.server}
-    return any((evidence.at_port(peer, "refused") | evidence.at_port(peer, "served")).within(*period) for peer in peers)
-
-
-def _is_reached(observer: ServerName, episode: Episode, evidence: Evidence) -> bool:
-    """Whether a member could send to the observer's port during an episode."""
-    first_ns, last_ns = _while_failing(episode)
-    peers = {client for client, listener, _ in evidence.contacts if listener == observer}
-    if "host answered" in episode.attempts:
-        # The server's own connection to the observer counts. Had it broken, the capture would show retransmissions.
-        if evidence.raft_from(episode.server, observer).within(first_ns - evidence.timing.campaign_ns, last_ns):
-            return True
-        held = (connection for route in evidence.routes(observer, episode.server) for connection in route.open)
-        if any(connection.is_established and connection.is_acknowledged for connection in held):
-            return True
-    inbound = (evidence.raft_to(observer), *(evidence.at_port(observer, "sent", peer) for peer in peers))
-    return any(signs.within(first_ns, last_ns) for signs in inbound)

@@ -12,10 +12,11 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, Leadership, LinkFault, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.cluster.state.observer import Observers
     from raft_dissect.values import Place
 
 
-def cut_off(facts: ClusterFacts, evidence: Evidence) -> Iterator[Episode]:
+def cut_off(facts: ClusterFacts, observers: Observers, evidence: Evidence) -> Iterator[Episode]:
     """Yield an episode for each blocked link, attributed to the server that the link cuts off from the cluster."""
     blocked = [fault for fault in facts.link_faults if fault.kind != "loss" and not fault.raft_flows]
     for fault in blocked:
@@ -24,8 +25,12 @@ def cut_off(facts: ClusterFacts, evidence: Evidence) -> Iterator[Episode]:
             other for other in blocked if other.place <= until and (other.ended or evidence.end) >= fault.place
         ]
         hub = _hub(fault, concurrent)
-        # The capturing server cannot distinguish its own isolation from a failure of all its peers.
-        is_ambiguous = hub is not None and hub == facts.vantage and _fails_to_send(hub, concurrent, facts)
+        # A capturing server whose own packets are lost cannot distinguish its isolation from a failure of its peers.
+        is_ambiguous = (
+            hub is not None
+            and hub == facts.vantage
+            and observers.loses_packets(hub, _peers(hub, concurrent), fault.place, until)
+        )
         if hub is not None and _is_alone(hub, concurrent, evidence):
             if is_ambiguous:
                 peer = fault.receiver if fault.sender == hub else fault.sender
@@ -49,17 +54,6 @@ def _is_reached(name: ServerName, fault: LinkFault, facts: ClusterFacts, evidenc
     heartbeats = evidence.raft_from(leader.leader, name).sustained_from(since_ns, thresholds.RETRY_NS)
     is_silent = evidence.raft_from(name).first_from(since_ns) is None
     return heartbeats is not None and is_silent and not is_lost
-
-
-def _fails_to_send(name: ServerName, concurrent: Sequence[LinkFault], facts: ClusterFacts) -> bool:
-    """Whether a server's outgoing packets are lost too, including losses too recent to count as a link fault."""
-    lost = (
-        failure
-        for failure in facts.unreached
-        if failure.sender == name and failure.kind == "unacknowledged" and not failure.ended
-    )
-    peers = {failure.receiver for failure in lost if any(failure.last >= fault.place for fault in concurrent)}
-    return any(fault.sender == name for fault in concurrent) or peers >= _peers(name, concurrent)
 
 
 def _peers(name: ServerName, faults: Iterable[LinkFault]) -> set[ServerName]:
@@ -99,7 +93,8 @@ def _without_leader(
         others = {link.sender for link in evidence.links(after.leader)} - ends
         since_ns = fault.place.time_ns + thresholds.TOGETHER_NS
         is_answered = any(evidence.raft_from(other, after.leader).first_from(since_ns) for other in others)
-        stays = after.last.time_ns - since_ns > 2e9 * facts.election_timeout_seconds
+        longest_timeout = facts.election_timeout_bounds[1] or facts.election_timeout_seconds
+        stays = after.last.time_ns - since_ns > 2e9 * longest_timeout
         return (ends - {after.leader}).pop() if is_answered or stays else None
     if before is not None and leads and before.leader in ends:
         return (ends - {before.leader}).pop() if _kept_its_quorum(before, fault, evidence) else before.leader

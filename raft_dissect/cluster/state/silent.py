@@ -6,6 +6,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.network.evidence import SilentPeriod
 from raft_dissect.cluster.state.campaigns import campaigning
 from raft_dissect.cluster.state.causes import Episode, attempts
 from raft_dissect.values import Place
@@ -14,10 +15,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName
-    from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, SilentPeriod
+    from raft_dissect.cluster.network.evidence import Evidence, LifeSigns
 
 _ASKS_FOR_VOTES = attempts("raft answered", "link unanswered", "observer answered")
 """A server that sends requests of its own instead of responses is not receiving the heartbeats."""
+_UNREAD = attempts("process unanswered", "observer answered")
 
 
 def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> list[Episode]:
@@ -26,7 +28,7 @@ def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: 
     Those that ended before `since_ns` may be omitted.
     """
     server = _Server(facts, name, evidence)
-    found = (*server.at_the_start(), *server.as_follower(), *server.in_between(since_ns), *server.at_the_end())
+    found = (*server.at_the_start(), *server.as_follower(), *server.when_asked(since_ns), *server.with_full_window())
     unanswered = (episode for episode in found if not server.may_respond(episode))
     return [*unanswered, *server.as_former_leader(), *campaigning(facts, name, evidence)]
 
@@ -59,7 +61,7 @@ class _Server:
         soon_ns = (asked or shown).time_ns + max(thresholds.RETRY_NS, 2 * self._timing.pause_ns)
         last_ns = min(until.time_ns - thresholds.TOGETHER_NS * (ended is not None), soon_ns)
         episode = Episode(self._name, attempts("raft unanswered"), shown, begun, ended)
-        if evidence.at_port(self._name, "stalled").within(begun.time_ns, until.time_ns):
+        if self._stalled(begun, until):
             episode = episode.observing("observer answered")  # a handshake's response needs no second connection
         # A server that loads its log ignores requests that were delivered.
         is_starting = self._is_starting(asked or shown, until)
@@ -71,6 +73,11 @@ class _Server:
         return (
             episode.observing("host answered", "link answered") if is_delivered else episode.observing("host answered")
         )
+
+    def _stalled(self, begun: Place, until: Place) -> bool:
+        """Whether the server left a handshake unanswered. The response to the very latest may still be in flight."""
+        last_ns = min(until.time_ns, self._end.time_ns - thresholds.JUST_NOW_NS)
+        return self._evidence.at_port(self._name, "stalled").within(begun.time_ns, last_ns) is not None
 
     def _is_starting(self, begun: Place, until: Place) -> bool:
         """Whether a silence lies in the first seconds after a restart, while the server loads its log and connects."""
@@ -85,7 +92,7 @@ class _Server:
     def _receives(self, begun: Place, ended: Place | None) -> bool:
         """Whether no network fault can explain the silence. A request seen only in a system call may have been lost."""
         evidence = self._evidence
-        if evidence.at_port(self._name, "stalled").within(begun.time_ns, (ended or self._end).time_ns):
+        if self._stalled(begun, ended or self._end):
             return True
         inbound = [link.connections for link in evidence.links(self._name) if link.receiver == self._name]
         until = max(ended or self._end, self._raft.first_from(begun.time_ns + thresholds.TOGETHER_NS) or self._end)
@@ -108,9 +115,8 @@ class _Server:
             return False
         if self._working.within(first.time_ns + thresholds.TOGETHER_NS, begun.time_ns):
             return True  # it served clients without responding to requests
-        is_stalled = self._evidence.at_port(self._name, "stalled").within(begun.time_ns, until.time_ns) is not None
         is_long = until.time_ns - first.time_ns >= thresholds.BACKOFF_NS
-        return not (is_stalled or is_long or self._has_idle_connection())
+        return not (self._stalled(begun, until) or is_long or self._has_idle_connection())
 
     def may_respond(self, episode: Episode) -> bool:
         """Whether a seemingly silent server kept sending on another connection, which may carry its responses."""
@@ -203,62 +209,51 @@ class _Server:
         return requests.within(since_ns, (gap.until or self._end).time_ns - wait_ns)
 
     def at_the_start(self) -> Iterator[Episode]:
-        """Yield an episode if the server ignored its leader from the start of the capture, and then returned."""
-        facts, name = self._facts, self._name
-        first = self._raft.first_from(0) if self._evidence.has_start and facts.leaders else None
+        """Yield an episode if the server ignored requests from the start of the capture, and then returned."""
+        facts, name, evidence = self._facts, self._name, self._evidence
+        first = self._raft.first_from(0) if evidence.has_start else None
         if first is None or any(snapshot.follower == name for snapshot in facts.snapshots):
             return
         # Only readable requests count. The rest of a long message needs no response.
-        leader = facts.leaders[0]
-        flows = (flow for flow in facts.traffic if (flow.sender, flow.receiver) == (leader.leader, name))
-        for asked in (flow.first for flow in flows if flow.first.time_ns >= self._evidence.since_ns):
-            is_led = leader.last >= first and self._response_would_show(leader.leader)
-            if is_led and first.time_ns - asked.time_ns >= self._timing.campaign_ns:
-                yield self._episode(asked, asked, first)
+        for flow in (flow for flow in facts.traffic if flow.receiver == name):
+            is_early = evidence.since_ns <= flow.first.time_ns <= first.time_ns - self._timing.campaign_ns
+            if is_early and self._response_would_show(flow.sender):
+                requests = evidence.raft_from(flow.sender, name)
+                if self._repeated(requests, SilentPeriod(flow.first, first)) is not None:
+                    yield self._episode(flow.first, flow.first, first)
 
-    def in_between(self, since_ns: int) -> Iterator[Episode]:
-        """Yield the ended episodes in which the server ignored requests that were not a leader's heartbeats."""
-        led = {silence.ended for silence in self._facts.silences if silence.follower == self._name}
-        gaps = self._raft.gaps(max(since_ns, self._evidence.since_ns), self._end.time_ns)
-        for gap in (gap for gap in gaps if gap.until not in led):
-            if (
-                gap.since is None
-                or gap.until is None
-                or gap.until.time_ns - gap.since.time_ns < self._timing.campaign_ns
-            ):
+    def when_asked(self, since_ns: int) -> Iterator[Episode]:
+        """Yield the periods in which the server did no work, and ignored Raft requests or handshakes."""
+        led = {silence.ended for silence in self._facts.silences if silence.follower == self._name} - {None}
+        for quiet in self._raft.gaps(min(max(since_ns, self._evidence.since_ns), self._end.time_ns), self._end.time_ns):
+            if quiet.until in led or not self._is_long(quiet):
                 continue
-            shown = min(filter(None, (self._unanswered_raft(gap), self._unanswered_handshake(gap))), default=None)
-            served = self._evidence.at_port(self._name, "served")
-            if shown is not None and not served.within(shown.time_ns, gap.until.time_ns - thresholds.TOGETHER_NS):
-                begun = gap.since if self._was_addressed_around(gap.since) else shown
-                yield self._proven(self._episode(shown, begun, gap.until), gap)
+            first_ns = max(since_ns, quiet.since.time_ns if quiet.since else 0)
+            gaps = self._working.gaps(first_ns, quiet.until.time_ns - 1 if quiet.until else self._end.time_ns)
+            found = [episode for gap in gaps if self._is_long(gap) and (episode := self._ignored(gap, quiet.since))]
+            yield from found
+            if quiet.since and not quiet.until and all(episode.ended for episode in found):
+                yield from filter(None, [self._vanished(quiet.since)])
 
-    def _proven(self, episode: Episode, gap: SilentPeriod) -> Episode:
-        """Drop what is known about the link if a response may be stuck in TCP's backoff, behind a firewall."""
-        if self._unanswered_handshake(gap) or self._is_led(episode.place) or self._has_idle_connection():
+    def _is_long(self, gap: SilentPeriod) -> bool:
+        """Whether a pause is too long for a running server. One that has ended may have been a wait for an election."""
+        if gap.since is None:
+            return gap.until is None
+        least_ns = self._timing.following_ns if gap.until is None else self._timing.campaign_ns
+        return (gap.until or self._end).time_ns - gap.since.time_ns >= least_ns
+
+    def _ignored(self, gap: SilentPeriod, last_sent: Place | None) -> Episode | None:
+        """Return an episode if a request arrived in a gap; `last_sent` is the server's last Raft message before it."""
+        stalled = self._unanswered_handshake(gap)
+        shown = min(filter(None, (self._unanswered_raft(gap), stalled)), default=None)
+        if shown is None:
+            return None
+        was_following = last_sent is not None and last_sent == gap.since and self._was_addressed_around(last_sent)
+        episode = self._episode(shown, gap.since if gap.since and was_following else shown, gap.until)
+        if stalled or self._is_led(shown) or self._has_idle_connection():
             return episode
+        # A response may be stuck in TCP's backoff, behind a firewall.
         return episode._replace(attempts=episode.attempts - attempts("link answered", "link unanswered"))
-
-    def at_the_end(self) -> Iterator[Episode]:
-        """Yield an episode if the server is silent at the end of the capture, possibly since before its start."""
-        last_sent = self._raft.last_until(self._end.time_ns)
-        if last_sent is None or self._end.time_ns - last_sent.time_ns >= self._timing.following_ns:
-            yield from self._without_raft(last_sent)
-        yield from self._full_window()
-
-    def _without_raft(self, last_sent: Place | None) -> Iterator[Episode]:
-        """Yield an episode for a server without recent Raft traffic; `last_sent` is its last message."""
-        gap = self._working.gap_at(self._end.time_ns)
-        assert gap is not None
-        is_idle = gap.since is None or self._end.time_ns - gap.since.time_ns >= self._timing.following_ns
-        asked, stalled = (self._unanswered_raft(gap), self._unanswered_handshake(gap)) if is_idle else (None, None)
-        if asked is not None or stalled is not None:
-            shown = min(filter(None, (asked, stalled)))
-            was_following = last_sent == gap.since and last_sent is not None and self._was_addressed_around(last_sent)
-            episode = self._episode(shown, last_sent if last_sent is not None and was_following else shown, None)
-            yield self._proven(episode, gap)
-        elif last_sent is not None and (vanished := self._vanished(last_sent)):
-            yield vanished
 
     def _has_idle_connection(self) -> bool:
         """Whether the connections from the capturing server are all idle and acknowledged, and so not blocked."""
@@ -279,13 +274,10 @@ class _Server:
     def _unanswered_raft(self, gap: SilentPeriod) -> Place | None:
         evidence, name = self._evidence, self._name
         senders = {link.sender for link in evidence.links(name) if link.receiver == name}
-        # A response needs a connection of its own, which a firewall at the sender blocks.
-        lasting = (failure for failure in self._facts.unreached if not failure.ended)
-        unreachable = {s.receiver for s in lasting if s.kind != "refused" or s.last >= (gap.since or s.last)}
         asked = [
             self._repeated(evidence.raft_from(sender, name), gap)
             for sender in senders
-            if not evidence.is_bulk(sender, name) and self._response_would_show(sender) and sender not in unreachable
+            if not evidence.is_bulk(sender, name) and self._response_would_show(sender) and self._accepts(sender, gap)
         ]
         first = min(filter(None, asked), default=None)
         if first is not None and any(seen.leader == name and seen.last >= first for seen in self._facts.unseen_leaders):
@@ -295,6 +287,11 @@ class _Server:
         # Inside TLS a connection with few records is not yet known to carry Raft, and may hold the response.
         since_ns = max(first.time_ns - thresholds.TOGETHER_NS, gap.since.time_ns + 1 if gap.since else 0)
         return None if evidence.requests_from(name).first_from(since_ns) else first
+
+    def _accepts(self, sender: ServerName, gap: SilentPeriod) -> bool:
+        """Whether the sender of a request accepts the connection that the response needs."""
+        lasting = (lost for lost in self._facts.unreached if lost.receiver == sender and not lost.ended)
+        return all(lost.kind == "refused" and lost.last < (gap.since or lost.last) for lost in lasting)
 
     def _repeated(self, requests: LifeSigns, gap: SilentPeriod) -> Place | None:
         """Return the first unanswered request if another followed. A lone request may have been ignored as stale."""
@@ -358,15 +355,10 @@ class _Server:
                 return Episode(name, attempts("observer answered"), last_sent, last_sent, gap.until)
         return None
 
-    def _full_window(self) -> Iterator[Episode]:
+    def with_full_window(self) -> Iterator[Episode]:
         """Yield an episode if the server's TCP window is zero because it stopped reading before the capture began."""
         for failure in self._facts.unreached:
-            gap = self._working.gap_at(failure.place.time_ns) if failure.kind == "untaken" else None
-            if failure.receiver == self._name and gap is not None and (gap.until is None or gap.until > failure.last):
-                yield Episode(
-                    self._name,
-                    attempts("process unanswered", "observer answered"),
-                    failure.place,
-                    failure.place,
-                    gap.until,
-                )
+            is_full = failure.kind == "untaken" and failure.receiver == self._name
+            gap = self._working.gap_at(failure.place.time_ns) if is_full else None
+            if gap is not None and (gap.until is None or gap.until > failure.last):
+                yield Episode(self._name, _UNREAD, failure.place, failure.place, gap.until)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.facts.leadership import leader_at
 from raft_dissect.cluster.intervals import Spans, between
 
 if TYPE_CHECKING:
@@ -125,7 +126,11 @@ class Visibility:
 
     def _majority_has_no_leader(self, gap: Leaderless, elections: Sequence[Election]) -> bool:
         """Whether enough other servers campaigned throughout the period to rule out an unseen leader."""
-        begin, end = gap.first.time_ns + 2 * self._timeout_ns, gap.last.time_ns
+        begin = gap.first.time_ns + 2 * self._timeout_ns
+        # The winner of an election had the votes of a majority, which had had no leader for an election timeout.
+        successor = leader_at(self._leaderships, gap.last) if gap.ended_by == "elected" else None
+        has_won = successor is not None and any(election.candidate == successor.leader for election in elections)
+        end = gap.last.time_ns - self._timeout_ns * has_won
         asked: dict[ServerName, list[int]] = {}
         for election in elections:
             if election.candidate not in self._places:

@@ -1,0 +1,53 @@
+"""The capturing server is a suspect too. The faults are those that `python -m tests.drills record` inflicted."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from raft_dissect import analyze
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+OBSERVER = TEST_DATA / "observer"
+
+
+def missing_at_any_time(name):
+    events = map(json.loads, run("events", "--json", str(OBSERVER / name)).out.splitlines())
+    return [event["server"] for event in events if event["event"] == "server_missing"]
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "virtual-address.wire.pcap.xz",
+        "virtual-address.inside.pcapng.xz",
+        "virtual-address-lxd.inside.pcapng.xz",
+        "duplicate-address.wire.pcap.xz",
+    ],
+)
+def test_a_server_that_lost_its_address_never_reports_a_peer_as_missing(name):
+    assert not {"fd77::7", "10.77.0.1", "10.77.0.2", "10.77.0.3"} & set(missing_at_any_time(name))
+
+
+def test_a_follower_is_not_cut_off_while_a_leader_with_slow_timers_has_yet_to_step_down():
+    """Leader fd77::1 rejects all inbound packets, and keeps sending for 15 s. The latency setting is 700 ms."""
+    assert "fd77::3" not in missing_at_any_time("slow-leader-rejects.inside.pcapng.xz")
+
+
+def test_with_a_member_list_unanswered_arp_requests_show_the_lost_peers(tmp_path):
+    """Two of three voters lost their links 130 s before the capture, which has no TCP packet."""
+    members = tmp_path / "cluster.yaml"
+    members.write_text("".join(f"- Address: 10.77.0.{n}:9000\n  ID: {n}\n  Role: 0\n" for n in (1, 2, 3)))
+    report = analyze(OBSERVER / "only-arp.wire.pcap.xz", members=members)
+    (finding,) = report.root_causes
+    assert (finding.kind, set(finding.servers[1:])) == ("peers_down", {"10.77.0.2", "10.77.0.3"})
+    assert [round(gap.seconds) for gap in report.all_clusters[0].leader_unknown] == [32]
+
+
+def test_retransmissions_to_the_ports_of_clients_do_not_form_further_clusters():
+    """10.77.0.3 was partitioned from both its peers just before the capture."""
+    report = analyze(OBSERVER / "partition-late.wire.pcap.xz")
+    assert len(report.all_clusters) == 1
+    assert [finding.kind for finding in report.root_causes] == ["peers_down", "partition"]
