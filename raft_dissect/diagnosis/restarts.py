@@ -54,8 +54,9 @@ def _restarts(facts: ClusterFacts, outages: Sequence[Absence]) -> list[Absence]:
 
 def _cost_the_leadership(facts: ClusterFacts, outage: Absence) -> bool:
     """Whether a leader closed its connections and was replaced. A leader that kept running would reconnect at once."""
+    begun_ns, following_ns = outage.begun.time_ns, facts.timing.following_ns
     for gap in facts.leaderless:
-        if gap.ended_by == "elected" and 0 <= outage.begun.time_ns - gap.first.time_ns <= facts.timing.following_ns:
+        if gap.ended_by == "elected" and 0 <= begun_ns - gap.first.time_ns <= following_ns:
             leader = facts.leader_at(gap.first)
             return leader is not None and leader.leader == outage.server
     return False
