@@ -3,21 +3,27 @@
 from __future__ import annotations
 
 from collections import Counter
-from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.cluster.encrypted.discovery import EncryptedClusters
+from raft_dissect.cluster.network.evidence import Evidence, topology
+from raft_dissect.cluster.servers.directory import Binding, Directory, hosts_of
 from raft_dissect.cluster.state.hosts import with_hosts
-from raft_dissect.cluster.state.writes import with_host_doubts
+from raft_dissect.cluster.state.writes import with_host_doubts, with_writes
 from raft_dissect.content.writes import Samples
 from raft_dissect.diagnosis import diagnose
 from raft_dissect.diagnosis.causes import flattened
 from raft_dissect.results.model import MAX_DIAGNOSTICS, CaptureFacts, Report
-from raft_dissect.values import Diagnostic
+from raft_dissect.util.addresses import split
+from raft_dissect.values import Diagnostic, Endpoint, Place
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts, Unreached
     from raft_dissect.dissection import Dissection
+    from raft_dissect.observed.observations import Observations
     from raft_dissect.values.batches import MessageBatch
 
 
@@ -94,15 +100,7 @@ class ReportBuilder:
         observed_by += [analysis.evidence(end_ns) for analysis in unread]
         unreached = self._estimated.unreached()
         if inspections:
-            directories = [evidence.directory for evidence in observed_by]
-            kept = with_hosts(
-                (*clusters, *estimated), directories, inspections, dissection.observations, unreached, end_ns
-            )
-            kept = tuple(
-                with_host_doubts(facts, evidence) if facts and evidence else facts
-                for facts, evidence in zip_longest(kept, observed_by)
-            )
-            observed_by = [evidence for evidence, facts in zip(observed_by, kept, strict=False) if facts]
+            kept, observed_by = _inspected((*clusters, *estimated), observed_by, dissection, unreached, end_ns)
             clusters, estimated = tuple(filter(None, kept[: len(read)])), tuple(filter(None, kept[len(read) :]))
         found = diagnose(
             clusters,
@@ -114,3 +112,34 @@ class ReportBuilder:
         )
         sealed = () if read else dissection.sealed()
         return Report(capture, clusters, flattened(found), sealed, unreached, estimated)
+
+
+def _inspected(
+    clusters: Sequence[ClusterFacts],
+    observed_by: Sequence[Evidence],
+    dissection: Dissection,
+    unreached: Sequence[Unreached],
+    end_ns: int,
+) -> tuple[list[ClusterFacts | None], list[Evidence]]:
+    """Return the result of `with_hosts` with the doubts about writes, and the evidence of the remaining clusters."""
+    observations, directories = dissection.observations, [evidence.directory for evidence in observed_by]
+    kept = [*with_hosts(clusters, directories, dissection.inspections.values(), observations, unreached, end_ns)]
+    added = kept[-1] if len(kept) > len(clusters) else None
+    if added is not None and added.current_leader is not None:  # a sole voter has clients, but no Raft traffic
+        observed_by = [*observed_by, _without_raft(added, observations, end_ns)]
+        kept[-1] = with_writes(added, observed_by[-1], ())
+    for number, (facts, evidence) in enumerate(zip(kept, observed_by, strict=False)):
+        kept[number] = facts and with_host_doubts(facts, evidence)
+    return kept, [evidence for evidence, facts in zip(observed_by, kept, strict=False) if facts]
+
+
+def _without_raft(facts: ClusterFacts, observations: Observations, end_ns: int) -> Evidence:
+    """Return the evidence of a cluster that is known only from its member list."""
+    bindings = [
+        Binding(name, str(Endpoint(host, int(port))), "listens")
+        for name, member in facts.listed
+        if (port := split(member.address)[1]).isdecimal()
+        for host in hosts_of(member)
+    ]
+    where = topology((), Directory((name for name, _ in facts.listed), bindings))
+    return Evidence(observations, where, Place(end_ns, 0), facts.timing, lambda *_: False)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.results.model import Report
 
-_OWN_SUBJECTS = ("catch_up", "latency", "writes")
+_OWN_SUBJECTS = ("catch_up", "latency", "writes", "api")
 """Faults that the traffic pins on a server. In a fault of a link, either end may be the healthy one."""
 _UNSEEN = ("dropped", "unreadable")
 _WATCHED_NS = 8_000_000_000
@@ -81,19 +81,20 @@ def _advice(view: HostView, cluster: Condition, state: HealthState) -> str | Non
 def _state(facts: ClusterFacts, view: HostView, cluster: Condition) -> tuple[HealthState, str]:
     own = next(row for row in cluster.table if row.server == view.server)
     members, term = cluster.members, "" if cluster.term is None else f" (term {cluster.term})"
+    is_own_doubt = facts.write_doubt is not None and facts.write_doubt.server in (None, view.server)
     if view.is_stopped or view.is_paused:
         return "no_leader", "is not running"
     if own.state == "leader" and members is not None:
         if members.up < members.needed:
             return "unknown", "is leader, but no quorum is seen to follow it"
-        if cluster.has_doubts:
+        if cluster.has_doubts and is_own_doubt:
             return "unknown", "is leader, but its latest writes are slow or failing"
         return "healthy", f"is leader{term}, with a quorum"
     if cluster.leader is not None and own.state in ("follower", "lagging"):
         following = f"follows {server(cluster.leader)}{term}"
         if own.state == "lagging":
             return "degraded", f"{following}, but is not up to date"
-        if facts.write_doubt is not None or slow_store_seconds(facts, own.server) is not None:
+        if is_own_doubt or slow_store_seconds(facts, own.server) is not None:
             return "unknown", f"{following}, but the latest writes are slow or failing"
         return "healthy", f"{following}, and keeps up"
     if view.is_spare and own.state == "running":

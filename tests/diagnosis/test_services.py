@@ -31,11 +31,12 @@ def health(file):
     return record
 
 
-def test_a_lock_taken_before_the_capture_is_traced_to_the_idle_connection_of_its_holder():
-    """The member 10.77.0.3 has an open write transaction, and every member logs "database is locked"."""
-    record = health(SERVICES / "lock-held.pcapng.xz")
+@pytest.mark.parametrize(("name", "holder"), [("lock-held", "10.77.0.3"), ("lock-held.sole-voter", "10.77.0.1")])
+def test_a_lock_taken_before_the_capture_is_traced_to_the_idle_connection_of_its_holder(name, holder):
+    """One member has an open write transaction, and every member logs "database is locked"."""
+    record = health(SERVICES / f"{name}.pcapng.xz")
     assert (record["state"], record["findings"]) == ("degraded", ["locked_database"])
-    assert "client 10.77.0.3:" in record["next_step"]
+    assert f"client {holder}:" in record["next_step"]
 
 
 def test_a_voter_whose_application_never_connects_is_named():
