@@ -8,6 +8,7 @@ from __future__ import annotations
 import time
 from contextlib import suppress
 from datetime import datetime
+from itertools import islice, pairwise
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.content.names import known_table
@@ -19,7 +20,7 @@ from raft_dissect.wire.dqlite import decode_command
 from raft_dissect.wire.errors import MalformedError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
     from raft_dissect.values.host import HostFacts
 
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
 _TAIL_COMMANDS = 64
 _MISSED_ROUNDS = 2
 """LXD calls a member offline after this many rounds without a response, whatever the interval between them."""
+_MIN_OFFLINE_SECONDS = 10
+"""A change of roles starts extra rounds in quick succession."""
 
 
 class _Row(NamedTuple):
@@ -52,13 +55,23 @@ def _node_records(commands: Iterable[bytes]) -> tuple[NodeRecord, ...]:
     versions = [rows for rows in map(_rows, commands) if rows]
     if not versions:
         return ()
-    rounds = sorted({max(row.heartbeat for row in rows) for rows in versions}, reverse=True)
-    # A response in a later round is newer than all responses of the round before it.
-    offline_until = rounds[_MISSED_ROUNDS] if len(rounds) > _MISSED_ROUNDS else float("-inf")
+    latest, earlier = versions[0], _before_rounds(versions)
+    newest = max(row.heartbeat for row in latest)
+    silences = (round(newest - row.heartbeat) if earlier.get(row.address) == row.heartbeat else 0 for row in latest)
     return tuple(
-        NodeRecord(*row[:3], round(rounds[0] - row.heartbeat) if row.heartbeat <= offline_until else 0)
-        for row in versions[0]
+        NodeRecord(*row[:3], seconds if seconds >= _MIN_OFFLINE_SECONDS else 0)
+        for row, seconds in zip(latest, silences, strict=True)
     )
+
+
+def _before_rounds(versions: Sequence[Sequence[_Row]]) -> dict[str, float]:
+    """Return each member's heartbeat before the last `_MISSED_ROUNDS` rounds; none if there were fewer.
+
+    The order of the log counts, because the leaders' clocks may differ. A member that joins does not make a round.
+    """
+    heartbeats = ({row.address: row.heartbeat for row in rows} for rows in versions)
+    before = (old for new, old in pairwise(heartbeats) if any(new[key] != old[key] for key in new.keys() & old.keys()))
+    return next(islice(before, _MISSED_ROUNDS - 1, None), {})
 
 
 def _rows(command: bytes) -> list[_Row]:
