@@ -86,6 +86,7 @@ def test_a_large_cluster_shows_its_leader_and_missing_member_first(browser: Brow
     states = [box.text for box in browser.boxes(".members td.state")]
     assert (states[:2], len(states)) == (["leader", "down"], 23)
     assert_first_screen(browser, PHONE)
+    assert max(row.bottom - row.top for row in browser.boxes("header > .members tr")) < 30  # none wraps
 
 
 @pytest.mark.parametrize("name", ["outage", "degraded", "kills"])

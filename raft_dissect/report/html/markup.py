@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 from xml.etree.ElementTree import Element, tostring
 
@@ -17,6 +18,7 @@ Child = Element | str | None
 Value = str | float | None
 WIDTH = 1200
 """Width of a drawing on a large screen, in pixels."""
+_COMMAND = re.compile(r"(\(?)`([^`]*)`([).,]*)")
 
 
 def element(tag: str, *children: Child, **attributes: Value) -> Element:
@@ -43,8 +45,13 @@ def append(parent: Element, children: Iterable[Child]) -> None:
 
 
 def with_code(text: str) -> Iterator[Element | str]:
-    """Split a text at backticks, and wrap the commands between them in `code` elements."""
-    return (element("code", part) if number % 2 else part for number, part in enumerate(text.split("`")))
+    """Wrap the commands between backticks in `code` elements, which stay on one line with their punctuation."""
+    end = 0
+    for found in _COMMAND.finditer(text):
+        yield text[end : found.start()]
+        yield element("span", found[1], element("code", found[2]), found[3], class_="command")
+        end = found.end()
+    yield text[end:]
 
 
 def figure(

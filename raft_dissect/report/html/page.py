@@ -202,7 +202,7 @@ class _Page:
             element("ol", *items, class_="findings") if items else element("p", without_findings(self._conditions))
         ]
         if command := explain_command(findings):
-            content.append(element("p", "Troubleshooting: ", element("code", command)))
+            content.append(element("p", *with_code(f"Troubleshooting: `{command}`")))
         remarks = [context.named(note.text) for note in notes]
         if self._report.estimated and not self._report.clusters:
             remarks += [f"{capital(about_tls(capture.tls_ports))}."] if capture.tls_ports else []

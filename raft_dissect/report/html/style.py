@@ -46,13 +46,14 @@ border-radius:6px;background:var(--panel)}
 .verdict a{display:block;font-size:.87rem}
 table.members{width:auto;min-width:min(100%,46rem)}
 .members tbody th,.members td.state{font-weight:600}
-.members td.state{white-space:nowrap}.members td.source{color:var(--minor)}
+.members td:not(.address){white-space:nowrap}.members td.source{color:var(--minor)}
 .members td.state::before{content:"";display:inline-block;width:.65em;height:.65em;margin-right:.45em;
 border:2px solid var(--minor);border-radius:50%;box-sizing:border-box}
 .working td.state::before{border-color:var(--good);background:var(--good)}
 .faulty td.state{color:var(--problem)}
 .faulty td.state::before{border-color:var(--problem);background:var(--problem);border-radius:0}
 summary{padding:.28rem .6rem;font-size:.87rem;color:var(--minor);cursor:pointer}
+.finding summary{padding:0}
 #findings h2{margin-top:1.2rem}
 nav{margin:1.6rem 0 .8rem;font-size:.9rem}
 nav div{display:flex;gap:.2rem 1rem;margin-bottom:.35rem}nav div>a{font-weight:600;white-space:nowrap}
@@ -92,7 +93,8 @@ tbody tr:has(:target){background:var(--target)}
 .frame{position:relative}
 .copy{user-select:all;cursor:copy;text-decoration:underline dotted;text-underline-offset:3px}
 .copied::after{content:" copied";color:var(--good)}
-code{display:inline-block;overflow-wrap:anywhere;font:.92em ui-monospace,"DejaVu Sans Mono",monospace}
+.command{display:inline-block}
+code{overflow-wrap:anywhere;font:.92em ui-monospace,"DejaVu Sans Mono",monospace}
 .definitions{position:absolute}
 .legend{list-style:none;margin:.4rem 0;padding:0;display:flex;flex-wrap:wrap;gap:.25rem 1.2rem;font-size:.87rem}
 .legend li{display:flex;align-items:center;gap:.45rem}
@@ -154,7 +156,7 @@ a:focus-visible{outline:2px solid var(--link);outline-offset:2px}
 linear-gradient(to left,var(--unseen-line),transparent) right/.9rem 100% no-repeat scroll}}
 @media screen and (max-width:600px){body{padding:.7rem .8rem 2rem;font-size:14px;line-height:1.4}
 .verdict{padding:.45rem .7rem;border-left-width:7px}.verdict b{font-size:1.4rem}
-.members .source{display:none}.members th,.members td{padding:.2rem .35rem;font-size:.8rem}
+.members .address{display:none}.members th,.members td{padding:.2rem .35rem;font-size:.8rem}
 #findings h2{margin-top:.8rem}.finding{padding:.4rem .6rem}
 .tiles{grid-template-columns:repeat(3,minmax(0,1fr));gap:.4rem}.tile{padding:.3rem .5rem}
 .tile b{font-size:1.05rem}.tile span{display:block;font-size:.75rem}}

@@ -31,7 +31,8 @@ _WORKING = ("leader", "follower")
 _UNCERTAIN = ("running", "unknown")
 _MAX_MEMBERS = 5
 """Further members are folded, so that the first finding stays on the first screen of a phone."""
-_MAX_EVIDENCE = 12
+_MAX_EFFECTS = 3
+_MAX_EVIDENCE = 6
 """Maximum number of frames listed per finding."""
 
 
@@ -88,20 +89,29 @@ def _member_table(titles: Sequence[str], rows: Sequence[dict[str, str | None]], 
 
 def finding_item(finding: Finding, cluster: str, context: Context) -> Element:
     """Return a finding as a list item. `cluster` precedes its text."""
-    named, recurring = context.named, open_effects(finding)
+    named = context.named
     severity = element("span", finding.severity, class_="severity")
     advice = named(finding.advice)
     return element(
         "li",
         element("p", severity, " ", *_badge(is_open(finding)), *with_code(cluster + named(finding.text))),
         element("p", *with_code(advice), class_="advice") if advice else None,
-        *(
-            element("p", *_badge(effect in recurring), f"Related: {named(effect.text)}", class_="related")
-            for effect in finding.effects
-        ),
+        *_effects(finding, context),
         _evidence(finding, context) if finding.evidence else None,
         class_=f"finding {finding.severity}",
     )
+
+
+def _effects(finding: Finding, context: Context) -> Iterator[Element]:
+    """Yield a finding's effects, the ongoing ones first. An election storm has dozens, so most of them are folded."""
+    ongoing = open_effects(finding)
+    lines = [
+        element("p", *_badge(effect in ongoing), f"Related: {context.named(effect.text)}", class_="related")
+        for effect in sorted(finding.effects, key=lambda effect: effect not in ongoing)
+    ]
+    yield from lines[:_MAX_EFFECTS]
+    if folded := lines[_MAX_EFFECTS:]:
+        yield element("details", element("summary", f"{len(folded):,} more related"), *folded)
 
 
 def _badge(is_ongoing: bool) -> tuple[Child, ...]:
