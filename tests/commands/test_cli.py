@@ -199,7 +199,7 @@ def test_a_full_disk_is_reported_in_one_line() -> None:
 # Wrong usage
 
 WRONG = {
-    "no command": [],
+    "no command": ["--"],
     "unknown command": ["dissolve", FILE],
     "no file": ["report"],
     "unknown option": ["report", "--colour", FILE],
@@ -467,8 +467,8 @@ def test_report_text_and_json_name_the_same_frames() -> None:
     sections = {"Leaders": "leaders", "Term changes": "term_changes", "Elections": "elections"}
     for title, key in {**sections, "Configurations": "configurations"}.items():
         lines = text.split(f"\n{title}\n")[1].split("\n\n")[0].splitlines()[1:]
-        lines = [line for line in lines if not re.match(" {4}[^ ]", line)]  # notes name no frame
-        assert [int(line.split()[-1]) for line in lines] == [item["frame"] for item in cluster[key]]
+        lines = [line for line in lines if not re.match(" {4}[^ ]|  time:", line)]  # notes and legends name no frame
+        assert [int(line.split()[-1]) for line in lines] == sorted(item["frame"] for item in cluster[key])
 
 
 # Imports, and hostile input
