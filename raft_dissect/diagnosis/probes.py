@@ -87,13 +87,13 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
     unreached = [name for name in failed if peers[name] in _UNREACHED]
     if view.server is None or not any(name in unreached and member.role != "spare" for name, member in facts.listed):
         return None
-    is_led = has_leader(facts, view)
-    if not is_led and len({*voters} - {*failed}) < majority(len(voters)):
-        doubt = "" if health(facts).state == "no_leader" else " unless only this member is cut off"
+    found = health(facts)
+    if found.leader is None and len({*voters} - {*failed}) < majority(len(voters)):
+        doubt = "" if found.state == "no_leader" else " unless only this member is cut off"
         summary = f"{_origin(view)} gets no response from {servers(failed)}, so quorum is lost{doubt}"
         action = f"check the host{'s' * (len(failed) > 1)} of {servers(failed)}, then this member's link and firewall"
         return _warning("probe_failed", [view.server], Description(summary), Advice(action))
-    if len(unreached) < len(peers) or (is_led and len(peers) == 1):
+    if len(unreached) < len(peers) or (has_leader(facts, view) and len(peers) == 1):
         return None
     summary = f"{_origin(view)} cannot connect to any other member"
     text = Description(summary, f"the probes of {servers(unreached)} failed")

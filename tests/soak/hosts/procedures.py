@@ -106,14 +106,12 @@ def ssh_recipe(lab: Lab) -> None:
     for name, text in files.items():
         (folder / name).write_text(text)
     victim = lab.members[2]
-    lab.inflict("partition", victim)
+    lab.inflict("hang", victim)
     recipe = re.search(r"```sh\n(for host.*?)```", (ROOT / "docs/troubleshooting.md").read_text(), re.DOTALL)[1]
     script = f'PATH={folder}/bin:$PATH; ssh() {{ command ssh -F {folder}/config "$@"; }}\n{recipe}'
     command = [*lab.network.command(0), "bash", "-c", script]
     done = subprocess.run(command, cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
     report = " ".join(done.stdout.split())
-    is_named = re.search(
-        rf"Leader: server \S+\.{lab.members[0]} .*[Ss]erver \S+\.{victim} (is|has been|was) cut off", report
-    )
+    is_named = re.search(rf"Leader: server \S+\.{lab.members[0]} .*Server \S+\.{victim} is paused", report)
     verdict = "ok" if is_named and all(f"node{host}.pcapng" in report for host in lab.members) else "MISSED"
-    lab.results.append(Result("the recipe", verdict, report[:600] or done.stderr))
+    lab.results.append(Result("the recipe", verdict, report[:300] or done.stderr))
