@@ -328,7 +328,9 @@ def _watch(dissection: Dissection, stop: _StopRule, options: argparse.Namespace,
         if passed >= (stop.in_doubt if has_doubts else stop.most):
             return report
         is_final = not (options.seconds or options.wait or options.local or has_doubts)
-        is_conclusive = worst(found) in stop.states or (is_final and sees_all_it_can(report, found, detected))
+        is_conclusive = worst(found) in stop.states or (
+            is_final and sees_all_it_can(report, found, detected, needs_write=options.probe)
+        )
         if is_conclusive and not _is_pending(dissection, options, detected):
             return report
         builder.forget(tick_ns - _HISTORY_NS, dissection)

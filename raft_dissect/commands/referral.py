@@ -47,8 +47,13 @@ def referred_to_leader(report: Report, conditions: tuple[Condition, ...], local:
     )
 
 
-def sees_all_it_can(report: Report, conditions: tuple[Condition, ...], local: Sources | None) -> bool:
-    """Whether a longer capture would add nothing: the local server is a follower or a spare, or has no listener."""
+def sees_all_it_can(
+    report: Report, conditions: tuple[Condition, ...], local: Sources | None, *, needs_write: bool
+) -> bool:
+    """Whether a longer capture would add nothing: the local server is a follower or a spare, or has no listener.
+
+    With `needs_write`, a follower also waits for a write, which shows whether its disk is slow.
+    """
     views = [view for facts in report.all_clusters if not facts.leaders for view in facts.hosts if view.facts.process]
     is_idle = any(view.is_spare or not view.accepts_connections for view in views)
     # A member that is not promoted may see the leader's failed attempts to reach it.
@@ -57,7 +62,8 @@ def sees_all_it_can(report: Report, conditions: tuple[Condition, ...], local: So
     )
     if local is None or awaits_promotion:
         return False
-    return is_idle or leader_to_ask(report, conditions, local) is not None
+    awaits_write = needs_write and not any(facts.last_commit or facts.slow_stores for facts in report.all_clusters)
+    return is_idle or (leader_to_ask(report, conditions, local) is not None and not awaits_write)
 
 
 def with_wait_hint(conditions: tuple[Condition, ...], *, is_cut_short: bool) -> tuple[Condition, ...]:

@@ -74,7 +74,9 @@ def _state(facts: ClusterFacts, found: Health, name: ServerName) -> tuple[State,
         return "leader", ("host" if runs_here else "probe") if is_deduced else raft
     for absence in reversed(facts.absences):
         if absence.server == name and not (absence.ended or absence.unwatched):
-            return _ABSENT[absence.kind], absence.evidence if absence.evidence in ("host", "probe") else "traffic"
+            is_unreached = absence.evidence == "probe" and absence.kind == "unresponsive"
+            state = "unreachable" if is_unreached else _ABSENT[absence.kind]
+            return state, absence.evidence if absence.evidence in ("host", "probe") else "traffic"
     if leader is not None and is_behind(facts, name, leader):
         return "lagging", raft
     if leader is not None and follows(facts, name, leader):

@@ -98,6 +98,11 @@ def test_a_follower_names_the_voter_that_fails_its_probe(capture, outcome, state
     assert record["next_step"].startswith("server 10.0.0.3 ")
 
 
+def test_a_voter_that_the_leader_cannot_reach_is_missing(capture):
+    record = health(capture(host(1, probes={3: "timeout"}), FOLLOWING))
+    assert (record["may_fail"], states(record)) == (0, ["leader", "follower", "unreachable"])
+
+
 def test_a_voter_that_refuses_probes_but_responds_to_its_leader_is_not_down(capture):
     record = health(capture(host(1, probes={3: "refused"}), LEADING))
     assert (record["state"], record["missing"]) == ("degraded", [])

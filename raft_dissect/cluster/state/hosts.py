@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 CURRENT_NS = 30 * SECOND_NS
 """An older inspection supplies only the member list."""
 _PROBED: dict[ProbeOutcome, AbsenceKind] = {"refused": "down", "stalled": "hung"}
-"""A probe without any answer proves no absence: the path from this host may be the only one that is broken."""
+"""Other failures prove an absence only at the leader: the path from this host may be the only one that is broken."""
 _FROM_SILENCE: tuple[AbsenceKind, ...] = ("hung", "gone", "cut_off", "unresponsive")
 _ATTEMPTS = ("unanswered", "rejected", "refused", "unresolved")
 _RECENT_NS = 15 * SECOND_NS
@@ -258,7 +258,7 @@ def _absences(facts: ClusterFacts, view: HostView) -> Iterator[Absence]:
     if name is not None and (view.is_stopped or view.is_paused) and (facts.last_seen(name) or place) <= place:
         yield Absence(name, "down" if view.is_stopped else "hung", place, place, None, evidence="host")
     leader = facts.acting_leader(place.time_ns)
-    is_leader = leader is not None and leader.leader == name  # then its own path is the one that counts
+    is_leader = leader is not None and leader.leader == name
     running = {other.server for other in facts.hosts if other.facts.process is not None}
     for name, probe in view.probes:
         is_alive = is_sending(facts, name) or (
@@ -266,8 +266,9 @@ def _absences(facts: ClusterFacts, view: HostView) -> Iterator[Absence]:
         )
         if probe.outcome in _PROBED and not is_alive:
             yield Absence(name, _PROBED[probe.outcome], place, place, None, evidence="probe")
-        elif probe.outcome == "unreachable" and is_leader and name != view.server and not is_alive:
-            yield Absence(name, "gone", place, place, None, evidence="probe")
+        elif probe.outcome != "responded" and is_leader and name != view.server and not is_alive:
+            kind: AbsenceKind = "gone" if probe.outcome == "unreachable" else "unresponsive"
+            yield Absence(name, kind, place, place, None, evidence="probe")
 
 
 def _with_leadership(facts: ClusterFacts) -> ClusterFacts:
