@@ -267,9 +267,9 @@ def _open(
 def _unprobed(dissection: Dissection) -> list[str]:
     """Return a message if `--probe` has left out members."""
     facts = next((inspection.facts for inspection in reversed(dissection.inspections.values())), None)
-    if facts is None or not facts.members:
+    if facts is not None and not facts.members:
         return ["nothing was probed, because the members are unknown; pass them with --members"]
-    if facts.probes is None:
+    if facts is None or facts.probes is None:
         return ["the probes did not finish in time"]
     probed = {probe.address for probe in facts.probes}
     left_out = [member.address for member in facts.members if member.address not in probed and member.resolved != ()]

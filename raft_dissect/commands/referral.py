@@ -10,6 +10,7 @@ from raft_dissect.util.references import Text, joined, template_of
 
 if TYPE_CHECKING:
     from raft_dissect.capture.detection import Sources
+    from raft_dissect.cluster.facts import ClusterFacts
     from raft_dissect.report import Report
     from raft_dissect.results.condition import Condition
 
@@ -62,19 +63,28 @@ def sees_all_it_can(
     )
     if local is None or awaits_promotion:
         return False
-    awaits_write = needs_write and not any(facts.last_commit or facts.slow_stores for facts in report.all_clusters)
+    awaits_write = needs_write and not any(map(_has_stored, report.all_clusters))
     return is_idle or (leader_to_ask(report, conditions, local) is not None and not awaits_write)
+
+
+def _has_stored(facts: ClusterFacts) -> bool:
+    is_storing = any(pair.behind_since_ns is not None for pair in facts.replication)
+    return bool(facts.slow_stores or (facts.last_commit and not is_storing))
 
 
 def with_wait_hint(conditions: tuple[Condition, ...], *, is_cut_short: bool) -> tuple[Condition, ...]:
     """Return the conditions, and suggest `--wait` where more time would decide the state.
 
-    `is_cut_short` means that the time limit left too little of the watch to call a cluster healthy.
+    `is_cut_short` means that the time limit left too little of the watch for any result but a fault.
     """
-    reason = "no fault was found, but this host was too slow to finish the checks in time"
+    reason = "this host is too busy to finish the checks in time"
 
     def hinted(condition: Condition) -> Condition:
-        if is_cut_short and condition.state == "healthy":
+        if (
+            is_cut_short
+            and condition.state in ("healthy", "unknown")
+            and not (condition.findings or condition.has_doubts)
+        ):
             statement = condition.statement and reason
             return condition._replace(state="unknown", reason=reason, next_step=_WAIT, statement=statement)
         step = condition.next_step

@@ -72,6 +72,8 @@ class Lab:
         self.program, self.folder, self.results = program, folder, results
         self.members = situation.plan.join_order
         self.is_lxd = situation.plan.product == "lxd"
+        self.never_listening: list[int] = []
+        """The members whose process hangs before it has a socket, so that only their directory identifies them."""
         self.finished = threading.Event()
         situation.cleanup.callback(self.finished.set)
 
@@ -98,10 +100,11 @@ class Lab:
     def health(self, host: int, *options: str) -> tuple[int, str, float]:
         """Return the exit code, the output and the seconds of one run."""
         options = (*options, "--write", str(self.folder / f"{len(self.results)}-at{host}.pcapng"))
-        if self.cluster.process(host) is None:  # the directory is not in a product's usual place
+        if self.cluster.process(host) is None or host in self.never_listening:  # the directory is in no usual place
             options = (*options, "--data-dir", str(self.data(host)))
         command, begun = [*self.at(host), *self.program, "health", "--quiet", *options], time.monotonic()
-        done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+        # Linux divides the CPU time among sessions, and an operator has one of their own.
+        done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False, start_new_session=True)
         return done.returncode, f"{done.stdout}{done.stderr}".strip(), time.monotonic() - begun
 
     def expect_local_health(self, hosts: Sequence[int] = ()) -> None:

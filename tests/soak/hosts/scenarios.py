@@ -150,6 +150,7 @@ def damaged_snapshot(lab: Lab) -> None:
     for meta in lab.data(victim).glob("snapshot-*.meta"):
         os.truncate(meta.with_suffix(""), meta.with_suffix("").stat().st_size // 2)
     lab.cluster.launch(victim)
+    lab.never_listening.append(victim)
     clock.sleep(3)  # libraft 0.15 loops on it at full speed
     lab.expect(Truth([DEGRADED], [victim], "cannot start because of the file snapshot-"))
 
