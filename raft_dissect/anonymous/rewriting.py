@@ -156,6 +156,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         is_bound_to_address=facts.is_bound_to_address,
         free_bytes=facts.free_bytes,
         is_read_only=facts.is_read_only,
+        write_ms=facts.write_ms,
         is_damaged=facts.is_damaged,
         blocking_file=facts.blocking_file and "(anonymized)",
         log_idle_seconds=facts.log_idle_seconds,

@@ -203,7 +203,7 @@ def _capture(options: argparse.Namespace) -> int:
     from raft_dissect.capture.running_time import RunningTime
     from raft_dissect.commands.local_member import LocalMember, find_member
     from raft_dissect.dissection import Dissection
-    from raft_dissect.host.inspection import own_age_seconds
+    from raft_dissect.host.process import own_age_seconds
     from raft_dissect.report.times import Clock
 
     begun = time.monotonic() - min(own_age_seconds(), _MAX_START_SECONDS)

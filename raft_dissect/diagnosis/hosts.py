@@ -9,7 +9,7 @@ from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.probes import certificate_faults, peer_faults
 from raft_dissect.diagnosis.words import SAFE_RESTART, listed, quorum_impact, server, servers
 from raft_dissect.util.addresses import split
-from raft_dissect.util.units import counted
+from raft_dissect.util.units import counted, duration
 from raft_dissect.values.host import RECENT_SECONDS
 
 if TYPE_CHECKING:
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 _SEGMENT_BYTES = 8 << 20
 """A server allocates its log in files of this size."""
+_SLOW_WRITE_MS = 500
 _RUN_DISK = Advice("run `sudo raft-dissect disk` before you change anything")
 
 
@@ -65,7 +66,7 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
 
 
 def _storage(view: HostView, name: ServerName) -> Iterator[Finding]:
-    free_bytes = view.facts.free_bytes
+    free_bytes, write_ms = view.facts.free_bytes, view.facts.write_ms
     if view.facts.is_read_only:
         text = Description("has a read-only data directory", "it cannot persist entries or votes")
         yield _finding("storage_unwritable", name, text, Advice("check the kernel log for disk errors"), "problem")
@@ -75,6 +76,9 @@ def _storage(view: HostView, name: ServerName) -> Iterator[Finding]:
         )
         advice = Advice("free some space, but delete nothing in the data directory")
         yield _finding("storage_unwritable", name, text, advice, "problem")
+    elif write_ms is not None and write_ms >= _SLOW_WRITE_MS:
+        text = Description("has a slow disk", f"its device took {duration(write_ms / 1000)} for each recent write")
+        yield _finding("process_stalled", name, text, Advice("check the disk and its other users with `iostat -x`"))
 
 
 def _membership(view: HostView, name: ServerName) -> Iterator[Finding]:
@@ -111,7 +115,7 @@ def _process(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
         text = Description("is paused", detail, quorum_impact(facts, name))
         yield _finding("process_stalled", name, text, Advice("resume it (SIGCONT), or its container"))
     elif process.stalled_on:
-        text = Description(f"is stalled on {listed(process.stalled_on)}", "its cgroup waited for most of the last 10 s")
+        text = Description(f"is stalled on {listed(process.stalled_on)}", "it has been waiting for seconds")
         advice = Advice("check the load of its host, and the limits of its service")
         yield _finding("process_stalled", name, text, advice)
     if process.is_out_of_files:
@@ -150,8 +154,8 @@ def _connections(facts: ClusterFacts, view: HostView, name: ServerName, own: Mem
     elif process.is_paused or own not in view.facts.members or lacks_address(facts, view):
         return
     elif is_blocked(facts, view):
-        text = Description(f"listens, but the connection attempts of {servers(view.attempts.failing)} fail")
-        yield _finding("inbound_failed", name, text, Advice("check the firewall of its host"))
+        text = Description(f"listens, but does not answer the packets from {servers(view.attempts.failing)}")
+        yield _finding("inbound_failed", name, text, Advice("check the firewall of its host, and its routes"))
     elif is_uncontacted(facts, view) and not any(certificate_faults(facts, view)):
         yield _uncontacted(view, name, own)
 

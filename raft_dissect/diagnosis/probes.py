@@ -13,7 +13,7 @@ from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import quorum_impact, server, servers
 from raft_dissect.util.addresses import is_loopback, split
 from raft_dissect.util.quorum import majority
-from raft_dissect.util.units import duration
+from raft_dissect.util.units import SECOND_NS, duration
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -27,6 +27,8 @@ _UNREACHED: dict[ProbeOutcome, str] = {
     "unreachable": "there is no route to it, or it does not answer ARP or neighbour solicitations",
     "timeout": "the probe timed out",
 }
+_ROUND_NS = 5 * SECOND_NS
+"""A probe is reported with the slowest of its round, so a server may have returned in between."""
 _SKEW_SECONDS = 10
 """LXD and Incus store a heartbeat time every 10 s, and call a member offline when theirs is 20 s old."""
 
@@ -73,10 +75,12 @@ def _failed_probes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
             yield isolation
         return
     inspected = {other.server for other in facts.hosts if not other.accepts_connections}
+    since_ns = view.place.time_ns - _ROUND_NS
+    returned = {absence.server for absence in facts.absences if absence.ended and absence.ended.time_ns > since_ns}
     for name, probe in view.probes:
         # A host behind NAT need not reach its own address.
         is_known = name in inspected or (name == view.server and probe.outcome != "stalled")
-        if probe.outcome != "responded" and not is_known:
+        if probe.outcome != "responded" and not (is_known or (name in returned and is_sending(facts, name))):
             yield _failed_probe(facts, view, name, probe)
 
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import os
-import re
 import signal
 import time
+from collections import deque
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
@@ -22,10 +22,11 @@ from raft_dissect.disk.sources import read_directories, read_small_files, stored
 from raft_dissect.disk.startup import likely_library, newest_metadata, start
 from raft_dissect.host.lxd_records import with_lxd_records
 from raft_dissect.host.probes import ip_addresses
+from raft_dissect.host.process import DiskWrites, disk_writes, inspect_process
 from raft_dissect.util.addresses import canonical, is_place, split
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint
-from raft_dissect.values.host import RECENT_SECONDS, HostFacts, ServerProcess
+from raft_dissect.values.host import RECENT_SECONDS, HostFacts
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -33,17 +34,15 @@ if TYPE_CHECKING:
     from raft_dissect.capture.detection.servers import LocalServer
     from raft_dissect.disk.directory import Directory
     from raft_dissect.values import Member
-    from raft_dissect.values.host import Resource
 
-_PRESSURE_FILES: dict[Resource, str] = {"CPU": "cpu.pressure", "memory": "memory.pressure", "I/O": "io.pressure"}
 _MAX_CALLERS = 200
-_STALLED_PERCENT = 50.0
 _USABLE_STATES = ("01", "0A")
 """ESTABLISHED and LISTEN in /proc/net/tcp."""
 _READ_ONLY_OPTIONS = {"ro", "emergency_ro", "shutdown"}
 """After an error in ext4, recent kernels show one of these mount options instead of setting the read-only flag."""
-_STARTED_FIELD = 19
-"""The position of the start time in /proc/PID/stat, after the process name."""
+_MIN_WRITES = 3
+_DISK_SAMPLES = 5
+"""The latency of the disk is averaged over this many inspections."""
 
 
 class Target(NamedTuple):
@@ -76,7 +75,12 @@ def inspections(target: Target) -> Iterator[tuple[HostFacts, LocalServer | None]
     server, facts = target.server, _stored_facts(target)
     identity = server and _identity(server)
     starts: dict[int, int] = {}
+    samples: deque[DiskWrites] = deque(maxlen=_DISK_SAMPLES)
     while True:
+        if identity is not None and (sample := disk_writes(identity[0])) is not None:
+            samples.append(sample)
+            writes, milliseconds = (new - old for new, old in zip(sample, samples[0], strict=True))
+            facts = facts._replace(write_ms=milliseconds // writes if writes >= _MIN_WRITES else None)
         if server is not None and facts.process is not None:
             starts[server.pid] = facts.process.started_ns
         starts = {pid: at_ns for pid, at_ns in starts.items() if time.time_ns() - at_ns <= RECENT_SECONDS * SECOND_NS}
@@ -146,7 +150,7 @@ def _stored_facts(target: Target) -> HostFacts:
         facts = facts._replace(members=target.members, own=own, configuration_index=None)
     if server is not None:
         with suppress(OSError, ValueError, IndexError):  # it has just exited
-            facts = facts._replace(process=_process(server.pid))
+            facts = facts._replace(process=inspect_process(server.pid, folder))
     if folder is not None and server is not None and target.has_api and len(facts.members) > 1:
         facts = with_lxd_records(facts, folder)
     if folder is not None and server is None:
@@ -314,58 +318,3 @@ def _endless_start(folder: str) -> str | None:
         if failure is not None and failure.outcome == "hangs" and failure.file.startswith("snapshot-"):
             return failure.file
     return None
-
-
-def own_age_seconds() -> float:
-    """Return the time since this process was created; 0 without /proc."""
-    try:
-        return _age_ns(_status("self")) / SECOND_NS
-    except OSError:
-        return 0
-
-
-def _status(pid: int | str) -> list[bytes]:
-    return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
-
-
-def _age_ns(status: Sequence[bytes]) -> int:
-    started_ns = int(status[_STARTED_FIELD]) * SECOND_NS // os.sysconf("SC_CLK_TCK")
-    return time.clock_gettime_ns(time.CLOCK_BOOTTIME) - started_ns
-
-
-def _process(pid: int) -> ServerProcess:
-    fields = _status(pid)
-    limit = re.search(r"^Max open files +(\d+)", Path(f"/proc/{pid}/limits").read_text(), re.MULTILINE)
-    return ServerProcess(
-        started_ns=time.time_ns() - _age_ns(fields),
-        is_paused=fields[0] == b"T" or _is_frozen(pid),
-        open_files=len(os.listdir(f"/proc/{pid}/fd")),
-        max_open_files=int(limit[1]) if limit else None,
-        stalled_on=tuple(
-            resource for resource, name in _PRESSURE_FILES.items() if _is_stalled(_cgroup_file(pid, name))
-        ),
-    )
-
-
-def _is_frozen(pid: int) -> bool:
-    """Whether the process waits in the freezer of cgroup v1 or v2. Containers often lack the cgroup's own files."""
-    with suppress(OSError):
-        if re.search("freezer|refrigerator", Path(f"/proc/{pid}/wchan").read_text()):
-            return True
-    return "frozen 1" in _cgroup_file(pid, "cgroup.events")
-
-
-def _is_stalled(pressure: str) -> bool:
-    """Whether a pressure file says that no task of the cgroup could run for most of the last ten seconds."""
-    full = re.search(r"^full avg10=(\d+\.\d+)", pressure, re.MULTILINE)
-    return full is not None and float(full[1]) >= _STALLED_PERCENT
-
-
-def _cgroup_file(pid: int, name: str) -> str:
-    """Read a file of the process's cgroup v2; empty if the cgroup is the root or ours, and so describes others too."""
-    with suppress(OSError, ValueError):
-        path, ours = (Path(f"/proc/{who}/cgroup").read_text().partition("0::")[2].strip() for who in (pid, "self"))
-        if path not in ("", "/", ours) and ".." not in path:
-            mount = "/sys/fs/cgroup/unified" if os.path.isdir("/sys/fs/cgroup/unified") else "/sys/fs/cgroup"
-            return Path(f"{mount}{path}/{name}").read_text()
-    return ""

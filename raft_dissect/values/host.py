@@ -90,7 +90,7 @@ class ServerProcess(NamedTuple):
     open_files: int = 0
     max_open_files: int | None = None
     stalled_on: tuple[Resource, ...] = ()
-    """The resources for which its whole cgroup waited during most of the last ten seconds."""
+    """The resources for which its whole cgroup waited during most of the last ten seconds, or a thread for two."""
 
     @property
     def is_out_of_files(self) -> bool:
@@ -125,6 +125,8 @@ class HostFacts(NamedTuple):
     free_bytes: int | None = None
     """The space that the server can use in the file system of its data directory; 0 if no inode is free."""
     is_read_only: bool = False
+    write_ms: int | None = None
+    """The mean latency of the recent writes to that file system's device, whichever process issued them."""
     is_damaged: bool | None = False
     """Whether the data directory of a server that is not running is damaged; None if the check took too long."""
     blocking_file: str | None = None

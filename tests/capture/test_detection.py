@@ -111,6 +111,13 @@ def test_a_server_without_open_files_is_found_by_its_arguments(
     assert f"3 members in {tmp_path / below}/cluster.yaml" in detect_sources().describe()
 
 
+def test_a_server_without_open_files_or_a_member_list_is_found_by_its_own_address(start: Start, tmp_path: Path) -> None:
+    (tmp_path / "info.yaml").write_text(f"Address: {OWN[0]}:{OWN[1]}\nID: 7\n")
+    (tmp_path / "cluster.yaml").touch()
+    start("k8s-dqlite", listen=[OWN], arguments=[f"--storage-dir={tmp_path}"])
+    assert str(detect_sources().server.directory) == str(tmp_path)
+
+
 def test_a_juju_controller_is_distinguished_from_an_agent_under_their_own_root(start: Start, tmp_path: Path) -> None:
     raft_directory(tmp_path / "var/lib/juju/dqlite")
     start("jujuagentd", listen=[("127.0.0.1", 6060)], root=tmp_path)

@@ -215,6 +215,7 @@ def _probed(at, **fields):
         (_probed(2, issuer=(0, 0, 0)), FOLLOWING, "no fault found"),
         (_probed(1, api_status=(0, 503, 200)), LEADING, "the API of servers node1 and node2 is unavailable"),
         (_probed(1, api_status=(503, 503, 503)), (), "no leader is visible"),
+        (_probed(1, not_after=(1,) * 3), (), "unknown: the certificate"),  # the others may have old connections
         (_probed(1, api_status=(503,) * 3, not_after=(1,) * 3), (), "no leader: "),
         (_probed(1, clock_offset=(0, 60, 61)), LEADING, "the clock of server node1 is 60 s behind that of"),
         (_probed(1, clock_offset=(0, 3, -3)), LEADING, "healthy"),
@@ -233,7 +234,7 @@ def _attempts(source, target, seconds=(2, 3, 5, 9)):
 def test_a_member_whose_firewall_drops_its_peers_names_the_firewall(capture):
     facts = host(3, ("voter", "spare", "spare"), {}, process=RUNNING._replace(is_contacted=False))
     line = run("health", capture(facts, _attempts("10.0.0.1", "10.0.0.3"))).out
-    assert "server node3 listens, but the connection attempts of server node1 fail: check the firewall" in line
+    assert "server node3 listens, but does not answer the packets from server node1: check the firewall" in line
     assert "firewall" not in run("health", capture(facts, _attempts("10.0.0.77", "10.0.0.3"))).out
 
 
@@ -266,6 +267,8 @@ def _certified(**validity):
         (host(2, unusable_file="cluster.yaml"), FOLLOWING, ["misconfigured"]),
         (host(2, configured_address="10.9.9.9:9001", has_address=False), (), ["misconfigured"]),
         (host(2, members=(*host(2).members[:2], Member("127.0.0.1:9001", "spare", 3))), FOLLOWING, ["misconfigured"]),
+        (host(2, write_ms=900), FOLLOWING, ["process_stalled"]),
+        (host(2, write_ms=30), FOLLOWING, []),
         (host(2, recent_starts=2), (), ["keeps_restarting"]),
         (host(2, recent_starts=1), FOLLOWING, []),
         (host(2, members=(Member(address(1), None),), configuration_index=None, is_joining=True), (), ["not_a_member"]),

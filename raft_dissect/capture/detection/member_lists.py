@@ -10,6 +10,7 @@ Any local user can run a process that looks like a server, so these files are un
 from __future__ import annotations
 
 import os
+import re
 import stat
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -51,6 +52,17 @@ def stored_members(root: str, directory: PurePosixPath) -> StoredMembers | None:
         return StoredMembers(path, None, error.strerror or str(error))
     except ValueError as error:
         return StoredMembers(path, None, str(error))
+
+
+def own_port(root: str, directory: PurePosixPath) -> int | None:
+    """Return the port in go-dqlite's `info.yaml`; None if there is none."""
+    try:
+        found = re.search(
+            rb"(?m)^Address: .*:([0-9]{1,5})\W*$", _read_regular_file(f"{root}{directory}/info.yaml", MAX_BYTES)
+        )
+    except (OSError, ValueError):
+        return None
+    return int(found[1]) if found else None
 
 
 def _read_regular_file(path: str, limit: int) -> bytes:

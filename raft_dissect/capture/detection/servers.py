@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.capture.detection.member_lists import LXD_DATABASE, LXD_RAFT_DIRECTORY, stored_members
+from raft_dissect.capture.detection.member_lists import LXD_DATABASE, LXD_RAFT_DIRECTORY, own_port, stored_members
 from raft_dissect.capture.processes.finding import KNOWN, name_of, other_processes, sockets_of
 from raft_dissect.util.addresses import split
 
@@ -104,7 +104,8 @@ def inspect(pid: int, *, is_server: bool = False) -> LocalServer | None:
         return server if server.ports or server.is_standalone or has_lost_listener else None
     for candidate in _named_directories(pid, name):
         configured = server._replace(stored=stored_members(root, candidate), directory=candidate)
-        if any(port in server.ports for _, port in configured.member_addresses):
+        # The list of a server that has not joined has no usable entry, and a crash can leave it empty.
+        if {own_port(root, candidate), *(port for _, port in configured.member_addresses)} & {*server.ports}:
             return configured
     # Without a Raft directory, a process with a known name is a helper, such as `lxd forkproxy`, or a Juju agent.
     return server if server.ports and (is_server or name not in KNOWN) else None

@@ -20,7 +20,7 @@ class Attempts(NamedTuple):
     """The recent connection attempts between an inspected server and its peers, whatever protocol they carry."""
 
     failing: tuple[ServerName, ...] = ()
-    """The peers whose attempts to connect to the server's address fail."""
+    """The peers whose packets to the server's address arrive at its host, but are dropped or rejected."""
     other_host: str | None = None
     """A host that is no member's, and that a peer tries in vain."""
     is_turned_away: bool = False

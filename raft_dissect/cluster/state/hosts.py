@@ -33,7 +33,7 @@ CURRENT_NS = 30 * SECOND_NS
 _PROBED: dict[ProbeOutcome, AbsenceKind] = {"refused": "down", "stalled": "hung"}
 """Other failures prove an absence only at the leader: the path from this host may be the only one that is broken."""
 _FROM_SILENCE: tuple[AbsenceKind, ...] = ("hung", "gone", "cut_off", "unresponsive")
-_ATTEMPTS = ("unanswered", "rejected", "refused", "unresolved")
+_ATTEMPTS = ("unanswered", "unacknowledged", "rejected", "refused", "unresolved")
 _RECENT_NS = 15 * SECOND_NS
 """An abandoned connection attempt is reported several seconds late."""
 _SHORT_NS = 3 * SECOND_NS
@@ -69,8 +69,9 @@ def with_hosts(
 
     def completed(facts: ClusterFacts) -> ClusterFacts:
         views = [_view(inspection, facts.listed) for inspection in current]
-        attempts = (_attempts(view, facts.listed, observations, unreached, end_ns) for view in views)
-        return _completed(facts, tuple(view._replace(attempts=next(attempts)) for view in views))
+        if len(views) == 1:  # merged captures also have packets that never arrived at this host
+            views = [views[0]._replace(attempts=_attempts(views[0], facts.listed, observations, unreached, end_ns))]
+        return _completed(facts, tuple(views))
 
     if any(matches):
         ids = [found.facts.own.id for found in current if found.facts.own and found.facts.own.id]
@@ -149,9 +150,10 @@ def lacks_address(facts: ClusterFacts, view: HostView) -> bool:
 
 
 def has_responding_quorum(facts: ClusterFacts, view: HostView) -> bool:
-    """Whether a majority of the voters responds to probes, without the local server."""
+    """Whether a majority of the voters responds to probes with a valid certificate, without the local server."""
     voters = voters_of(facts)
-    return sum(name != view.server and view.responds(name) for name in voters) >= majority(len(voters))
+    valid = {name for name, probe in view.probes if not (view.is_expired(probe) or view.is_premature(probe))}
+    return sum(view.responds(name) for name in valid & {*voters} - {view.server}) >= majority(len(voters))
 
 
 def is_uncontacted(facts: ClusterFacts, view: HostView) -> bool:

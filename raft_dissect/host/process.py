@@ -1,0 +1,128 @@
+"""Reads the state of a server's process from /proc: its age, its limits, and what it waits for."""
+
+from __future__ import annotations
+
+import os
+import re
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from raft_dissect.util.units import SECOND_NS
+from raft_dissect.values.host import ServerProcess
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from raft_dissect.values.host import Resource
+
+_PRESSURE_FILES: dict[Resource, str] = {"CPU": "cpu.pressure", "memory": "memory.pressure", "I/O": "io.pressure"}
+_STALLED_PERCENT = 50.0
+_STARTED_FIELD = 19
+"""The position of the start time in /proc/PID/stat, after the process name."""
+_BLOCKED_SECONDS = 2.0
+_POLL_SECONDS = 0.05
+_IO_SUBMIT = {"x86_64": "209", "aarch64": "2"}
+"""The number of the system call that writes the log. Its first argument is not a file descriptor."""
+
+
+class DiskWrites(NamedTuple):
+    """The totals of a block device since the boot."""
+
+    completed: int
+    milliseconds: int
+
+
+def inspect_process(pid: int, folder: str | None) -> ServerProcess:
+    """`folder` is the server's Raft directory. Raises OSError, ValueError or IndexError if the process exits."""
+    status = _status(pid)
+    limit = re.search(r"^Max open files +(\d+)", Path(f"/proc/{pid}/limits").read_text(), re.MULTILINE)
+    is_paused = status[0] == b"T" or _is_frozen(pid)
+    stalled_on = [resource for resource, name in _PRESSURE_FILES.items() if _is_stalled(_cgroup_file(pid, name))]
+    if folder is not None and not is_paused and "I/O" not in stalled_on and _is_blocked(pid, folder):
+        stalled_on.append("I/O")
+    return ServerProcess(
+        started_ns=time.time_ns() - _age_ns(status),
+        is_paused=is_paused,
+        open_files=len(os.listdir(f"/proc/{pid}/fd")),
+        max_open_files=int(limit[1]) if limit else None,
+        stalled_on=tuple(stalled_on),
+    )
+
+
+def own_age_seconds() -> float:
+    """Return the time since this process was created; 0 without /proc."""
+    try:
+        return _age_ns(_status("self")) / SECOND_NS
+    except OSError:
+        return 0
+
+
+def disk_writes(device: int) -> DiskWrites | None:
+    """Return the totals for a file system's device; None if it has no single block device, as with ZFS or Btrfs."""
+    number = [str(os.major(device)), str(os.minor(device))]
+    with suppress(OSError):
+        for fields in map(str.split, Path("/proc/diskstats").read_text().splitlines()):
+            if fields[:2] == number:
+                return DiskWrites(int(fields[7]), int(fields[10]))
+    return None
+
+
+def _status(pid: int | str) -> list[bytes]:
+    return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+
+
+def _age_ns(status: Sequence[bytes]) -> int:
+    started_ns = int(status[_STARTED_FIELD]) * SECOND_NS // os.sysconf("SC_CLK_TCK")
+    return time.clock_gettime_ns(time.CLOCK_BOOTTIME) - started_ns
+
+
+def _is_frozen(pid: int) -> bool:
+    """Whether the process waits in the freezer of cgroup v1 or v2. Containers often lack the cgroup's own files."""
+    with suppress(OSError):
+        if re.search("freezer|refrigerator", Path(f"/proc/{pid}/wchan").read_text()):
+            return True
+    return "frozen 1" in _cgroup_file(pid, "cgroup.events")
+
+
+def _is_blocked(pid: int, folder: str) -> bool:
+    """Whether a thread stays in one system call on the Raft directory. Pressure omits a hung or frozen file system."""
+    calls = {thread: _call_on(pid, thread, folder) for thread in os.listdir(f"/proc/{pid}/task")}
+    deadline = time.monotonic() + _BLOCKED_SECONDS
+    while calls := {thread: call for thread, call in calls.items() if call and call == _call_on(pid, thread, folder)}:
+        if time.monotonic() > deadline:
+            return True
+        time.sleep(_POLL_SECONDS)
+    return False
+
+
+def _call_on(pid: int, thread: str, folder: str) -> str | None:
+    """Identify the system call in which a thread sleeps, if that call accesses the folder or a file in it."""
+    with suppress(OSError, ValueError):
+        task = Path(f"/proc/{pid}/task/{thread}")
+        number, argument, *_ = (task / "syscall").read_text().split()
+        if _status(f"{pid}/task/{thread}")[0] != b"D":
+            return None
+        if number != _IO_SUBMIT.get(os.uname().machine):
+            path = f"/proc/{pid}/root{os.readlink(f'/proc/{pid}/fd/{int(argument, 16)}')}"
+            if folder not in (path, os.path.dirname(path)):
+                return None
+        return (task / "status").read_text().partition("voluntary_ctxt_switches")[2]  # they change once it runs
+    return None
+
+
+def _is_stalled(pressure: str) -> bool:
+    """Whether a pressure file says that no task of the cgroup could run for most of the last ten seconds."""
+    full = re.search(r"^full avg10=(\d+\.\d+)", pressure, re.MULTILINE)
+    return full is not None and float(full[1]) >= _STALLED_PERCENT
+
+
+def _cgroup_file(pid: int, name: str) -> str:
+    """Read a file of the process's cgroup v2; empty if the cgroup is the root or ours, and so describes others too."""
+    with suppress(OSError, ValueError):
+        path, ours = (Path(f"/proc/{who}/cgroup").read_text().partition("0::")[2].strip() for who in (pid, "self"))
+        if path not in ("", "/", ours) and ".." not in path:
+            mount = "/sys/fs/cgroup/unified" if os.path.isdir("/sys/fs/cgroup/unified") else "/sys/fs/cgroup"
+            return Path(f"{mount}{path}/{name}").read_text()
+    return ""
