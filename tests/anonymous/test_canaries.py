@@ -147,6 +147,14 @@ def test_no_secret_or_address_is_in_the_anonymized_file(planted: Planted, tmp_pa
     assert run("databases", "--extract", str(tmp_path / "extracted"), str(out)).code == 0
 
 
+def test_no_secret_is_in_entries_beyond_the_sample(
+    planted: Planted, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """In a long capture, most entries take the fast path instead of being parsed as pages."""
+    monkeypatch.setattr("raft_dissect.anonymous.streams.SAMPLES", 0)
+    assert leaks(planted.secret, planted.file, tmp_path) == []
+
+
 def damaged(planted: Planted, damage: str) -> list[Packet]:
     chance = random.Random(planted.seed)
     packets = [packet for packet in read(planted.file) if getattr(packet, "link_type", None) == 1]
