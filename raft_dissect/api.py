@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
     from raft_dissect.audit import Verdicts
+    from raft_dissect.capture.borrowed import BinaryFile
     from raft_dissect.clients import Statement, StatementTracker
     from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.content import Content
@@ -263,11 +264,12 @@ def assert_audit_passes(
     return audited.verdicts
 
 
-def data_directories(*paths: Path, library: Library | None = None) -> DiskReport:
+def data_directories(*paths: Path | BinaryFile, library: Library | None = None) -> DiskReport:
     """Read Raft data directories, predict whether their servers will start, and compare their logs.
 
-    Each path is a data directory, a folder above one or several, or a tar archive. Without paths, the directories on
-    this host are read. `library` is `raft`, `dqlite` or `cowsql`; by default it is inferred. Nothing is written.
+    Each path is a data directory, a folder above one or several, or a tar archive, which may also be an open binary
+    file. Without paths, the directories on this host are read. `library` is `raft`, `dqlite` or `cowsql`; by default it
+    is inferred. Nothing is written.
 
     Raises CaptureError if a path is unreadable or has no Raft files, and ValueError for an unknown library. Damage
     inside a directory does not raise; it is listed in the findings.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 import os
-from typing import Protocol, runtime_checkable
+from typing import Any, Protocol, runtime_checkable
 
 
 @runtime_checkable
@@ -30,6 +30,10 @@ class BorrowedFile:
     def rewound(self) -> BorrowedFile:
         """Return another reader of the same file, with its own position."""
         return BorrowedFile(self._file, self.start)
+
+    def buffered(self) -> io.BufferedReader:
+        """Return a standard reader of the file, which does not seek."""
+        return io.BufferedReader(_Raw(self))
 
     def fileno(self) -> int:
         """Return the descriptor of a plain file. That of a decompressing file would refer to other bytes."""
@@ -62,6 +66,19 @@ class BorrowedFile:
 
     def close(self) -> None:
         """Leave the file open."""
+
+
+class _Raw(io.RawIOBase):
+    def __init__(self, file: BorrowedFile) -> None:
+        self._file = file
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any, /) -> int:
+        data = self._file.read(len(buffer)) or b""
+        buffer[: len(data)] = data
+        return len(data)
 
 
 def _position(file: BinaryFile) -> int | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING
 
+from raft_dissect.capture.borrowed import BinaryFile, BorrowedFile
 from raft_dissect.capture.errors import CaptureError, UnavailableError
 from raft_dissect.diagnosis.findings import SEVERITIES
 from raft_dissect.disk.assessment import Assessment
@@ -23,12 +24,14 @@ if TYPE_CHECKING:
     from raft_dissect.disk.startup import Library
 
 
-def analyze_directories(paths: Sequence[str | os.PathLike[str]], library: Library | None = None) -> DiskReport:
+def analyze_directories(
+    paths: Sequence[str | os.PathLike[str] | BinaryFile], library: Library | None = None
+) -> DiskReport:
     """See `api.data_directories`."""
     if library is not None and library not in LIBRARIES:
         raise ValueError(f"library must be one of {', '.join(LIBRARIES)}")
-    names = dict.fromkeys([os.fspath(path) for path in paths] or _local_directories())
-    found = (directory for name in names for directory in read_directories(name))
+    sources = _named(paths or _local_directories())
+    found = (directory for name, archive in sources.items() for directory in read_directories(name, archive))
     directories = {os.path.normpath(directory.path): directory for directory in found}
     assessments = [Assessment(directory, library) for directory in directories.values()]
     # The products on one host are separate clusters.
@@ -42,6 +45,18 @@ def analyze_directories(paths: Sequence[str | os.PathLike[str]], library: Librar
         divergences=comparison.divergences,
         findings=_by_severity(comparison.findings),
     )
+
+
+def _named(paths: Iterable[str | os.PathLike[str] | BinaryFile]) -> dict[str, BorrowedFile | None]:
+    """Return each distinct path, and each open archive under a name of its own."""
+    sources: dict[str, BorrowedFile | None] = {}
+    for number, path in enumerate(paths, 1):
+        if isinstance(path, BinaryFile):
+            archive = BorrowedFile(path)
+            sources[f"{archive.name} {number}" if archive.name in sources else archive.name] = archive
+        else:
+            sources[os.fspath(path)] = None
+    return sources
 
 
 def _local_directories() -> list[str]:

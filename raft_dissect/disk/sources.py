@@ -31,6 +31,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
     from io import BufferedReader
 
+    from raft_dissect.capture.borrowed import BorrowedFile
+
 SET_ASIDE = re.compile(r"corrupt-\d+-(?:\d+-\d+|open-\d+)")
 """The name that a server gives to a segment that it excludes from the log."""
 
@@ -50,14 +52,18 @@ _TAIL_SEGMENTS = 5
 _EXPECTED = "expected a Raft data directory (it contains metadata1), a folder above it, or a tar archive of either"
 
 
-def read_directories(path: str) -> list[Directory]:
+def read_directories(path: str, archive: BorrowedFile | None = None) -> list[Directory]:
     """Read the Raft directories in a folder or a tar archive; `-` is an archive on standard input.
+
+    If an open `archive` is given, `path` is only its name.
 
     Raises CaptureError if the path is unreadable or has no Raft directory, and UnavailableError without permission.
     """
     budget = _Budget(path)
     try:
-        if path != "-" and os.path.isdir(path):
+        if archive is not None:
+            found = _read_archive(path, archive.buffered(), budget)
+        elif path != "-" and os.path.isdir(path):
             found = [_read_folder(folder, budget) for folder in _raft_folders(path)]
         else:
             with nullcontext(sys.stdin.buffer) if path == "-" else open(path, "rb") as file:

@@ -85,6 +85,13 @@ def test_every_function_takes_an_open_file(function: Callable[[Any], object]) ->
     assert function(OnlyRead(path.read_bytes())) == function(path)
 
 
+def test_data_directories_are_read_from_open_archives() -> None:
+    path = TEST_DATA / "disk" / "cases.tar.xz"
+    states = [directory.state for directory in api.data_directories(path).directories]
+    both = api.data_directories(OnlyRead(path.read_bytes()), io.BytesIO(path.read_bytes()))
+    assert [directory.state for directory in both.directories] == states * 2
+
+
 def test_a_truncated_compressed_file_is_read_up_to_its_end() -> None:
     compressed = gzip.compress(FILE.read_bytes(), 1)
     events = list(Dissection(gzip.GzipFile(fileobj=io.BytesIO(compressed[:-100]))))
