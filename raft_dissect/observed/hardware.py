@@ -31,10 +31,10 @@ class HardwareAddresses:
     def __init__(self) -> None:
         self.claims: dict[str, list[Claim]] = {}
         self.confirmed_ns: dict[str, int] = {}
-        """When a host last showed by ARP or neighbour discovery that it has each address."""
+        """When a host last showed by a SYN, ARP or neighbour discovery that it has each address."""
 
     def confirm(self, host: str, time_ns: int) -> None:
-        """Record a request or reply that came from an address."""
+        """Record a packet that only the holder of an address can send."""
         put(self.confirmed_ns, host, time_ns, _MAX_HOSTS)
 
     def note(self, host: str, claim: Claim) -> bool:

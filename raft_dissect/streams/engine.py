@@ -363,7 +363,7 @@ class Engine:
             found = self._fragments.segment(found, packet)
         if isinstance(found, Segment):
             if found.key not in self._directions:
-                self._notices.opened(packet, is_reset=bool(found.flags & RST))
+                self._notices.opened(packet, found)
             self._segment(found, Place(packet.time_ns, packet.frame, packet.file))
         elif found is not None:
             self.statistics.skipped[found] += 1

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.observed.hardware import Claim
 from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, below_network, network_layer
-from raft_dissect.streams.segments import host_text
+from raft_dissect.streams.segments import RST, SYN, host_text
 from raft_dissect.util.bounded import trim
 from raft_dissect.values import HostNotice, Place
 
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from raft_dissect.observed.observations import Observations
+    from raft_dissect.streams.segments import Segment
     from raft_dissect.values import Event, HostNoticeKind, Packet
 
 _ETHERTYPE_ARP = 0x0806
@@ -92,8 +93,10 @@ class Notices:
         elif ethertype == ETHERTYPE_IPV6 and data[offset + 6 : offset + 7] == bytes([_ICMPV6]):
             self._icmpv6(data[offset + 8 : offset + 24], data[offset + 40 :], place)
 
-    def opened(self, packet: Packet, *, is_reset: bool) -> None:
+    def opened(self, packet: Packet, segment: Segment) -> None:
         """Learn MAC addresses from the first packet of a TCP connection, whose ARP reply may predate the capture."""
+        if segment.flags & SYN:
+            self._observed.hardware.confirm(host_text(segment.key[: len(segment.key) // 2 - 2]), packet.time_ns)
         data = packet.data
         found = network_layer(packet.link_type, data) if packet.link_type == _ETHERNET else None
         if found == (_ETHERNET_HEADER, ETHERTYPE_IPV4):
@@ -106,7 +109,7 @@ class Notices:
         if host_text(destination) not in self._observed.hardware.claims:
             self._claims(destination, data[:6], place, is_unsolicited=False)
         # A reset may come from any host that wrongly receives the packets for this address.
-        if hops == _INITIAL_HOPS and not is_reset and any(data[6:12]):
+        if hops == _INITIAL_HOPS and not segment.flags & RST and any(data[6:12]):
             self._observed.sources.note(host_text(source), Claim(place, data[6:12].hex(":"), is_unsolicited=False))
 
     def probed(self, requester: str, time_ns: int) -> None:

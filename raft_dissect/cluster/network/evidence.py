@@ -6,7 +6,7 @@ Silence alone is never evidence of a failure. It counts only if the server was s
 from __future__ import annotations
 
 from functools import cached_property, reduce
-from operator import attrgetter, or_
+from operator import or_
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.servers.directory import hosts_of
@@ -28,8 +28,6 @@ if TYPE_CHECKING:
     from raft_dissect.util.percentiles import Spread
     from raft_dissect.values import ProcessEvent
     from raft_dissect.values.members import MemberList
-
-_is_unsolicited = attrgetter("is_unsolicited")
 
 
 class SilentPeriod(NamedTuple):
@@ -81,6 +79,11 @@ class LifeSigns:
         """Return the first packet of each interval that starts between `first_ns` and `last_ns`."""
         intervals = (interval for timeline in self._timelines for interval in timeline.intervals(first_ns))
         return sorted(first for first, _ in intervals if first_ns <= first.time_ns <= last_ns)
+
+    def recurs(self) -> bool:
+        """Whether one timeline, such as that of a connection, has signs of life that are a pause apart."""
+        ends = ((timeline.first_from(0), timeline.last_until(self._end_ns)) for timeline in self._timelines)
+        return any(first and last and last.time_ns - first.time_ns > PAUSE_NS for first, last in ends)
 
     def gap_at(self, time_ns: int) -> SilentPeriod | None:
         """Return the gap that contains the moment just after `time_ns`; None if there were signs of life then."""
@@ -306,13 +309,12 @@ class Evidence:
         return [claim for claim in claims if claim.place.time_ns <= self.end.time_ns]
 
     def hosts_at(self, mac: str) -> list[str]:
-        """Return the addresses whose own packets last came from a MAC address, which excludes routed hosts."""
-        known = dict.fromkeys((*self._observations.sources.claims, *self._observations.hardware.claims))
-        own = ((host, [*self.source_claims(host), *filter(_is_unsolicited, self.claims(host))]) for host in known)
-        return [host for host, claims in own if claims and max(claims).mac == mac]
+        """Return the addresses that were last tied to a MAC address."""
+        known = (*self._observations.hardware.claims.items(), *self._observations.sources.claims.items())
+        return list(dict.fromkeys(host for host, claims in known if claims[-1].mac == mac))
 
     def confirmed_ns(self, host: str) -> int:
-        """Return when a host last used an address for ARP or neighbour discovery; 0 if it never did."""
+        """Return when a host last used an address for a SYN, ARP or neighbour discovery; 0 if it never did."""
         return self._observations.hardware.confirmed_ns.get(host, 0)
 
     def opened_from(self, host: str, evidence_kind: EvidenceKind) -> LifeSigns:

@@ -17,7 +17,7 @@ from raft_dissect.cluster.state.moves import moves
 from raft_dissect.util.addresses import is_literal, split
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
@@ -89,11 +89,16 @@ class _Address:
         )
 
     def _was_working(self, change: Place) -> bool:
-        """Whether the server sent Raft messages until a change, and had not closed its connections."""
-        evidence, since_ns = self._evidence, change.time_ns - self._evidence.timing.following_ns
-        ends = (end for link in evidence.links(self._name) for end in link.connections.ended(since_ns))
-        has_exited = any(since_ns <= end.place.time_ns <= change.time_ns and not end.is_reset for end in ends)
-        return not has_exited and evidence.raft_from(self._name).within(since_ns, change.time_ns) is not None
+        since_ns = change.time_ns - self._evidence.timing.following_ns
+        is_sending = self._evidence.raft_from(self._name).within(since_ns, change.time_ns) is not None
+        return is_sending and not self._has_exited(change.time_ns)
+
+    def _has_exited(self, time_ns: int) -> bool:
+        """Whether a Raft connection was closed after the server's last message. A restarted container has a new MAC."""
+        last_sent = self._evidence.raft_from(self._name).last_until(time_ns)
+        since_ns = time_ns if last_sent is None else last_sent.time_ns - thresholds.TOGETHER_NS
+        ends = (end for link in self._evidence.links(self._name) for end in link.connections.ended(since_ns, time_ns))
+        return any(since_ns <= end.place.time_ns <= time_ns and not end.is_reset for end in ends)
 
     def _broke_connections(self, change: Place) -> bool:
         delays = (failure.place.time_ns - change.time_ns for failure in self._failures)
@@ -107,21 +112,22 @@ class _Address:
         if pair is None:
             return None
         (sending, receiving), first_ns = pair, max(pair).place.time_ns
-        own = [failure for failure in self._failures if failure.last.time_ns >= first_ns]
-        if not own:
+        own = [failure for failure in self._failures if failure.last.time_ns >= first_ns - thresholds.RETRY_NS]
+        if not own or self._has_exited(first_ns):
             return None
-        served = evidence.opened_from(self._host, "served")
+        greeted = evidence.opened_from(self._host, "greeted").first_from(first_ns + thresholds.TOGETHER_NS)
         following = evidence.raft_from(name).sustained_from(first_ns, thresholds.BLOCKED_NS)
-        back = min(filter(None, (served.first_from(first_ns + thresholds.TOGETHER_NS), following)), default=None)
+        back = min(filter(None, (greeted, following)), default=None)
         period = first_ns - thresholds.IN_FLIGHT_NS, (back or evidence.end).time_ns
+        is_announced = any(claim.is_unsolicited and claim.mac == receiving.mac for claim in self._claims)
         # The other host resets each handshake, which the server itself sees as a timeout.
         resets = len(evidence.opened_from(self._host, "brief").starts(*period))
-        is_announced = any(claim.is_unsolicited and claim.mac == receiving.mac for claim in self._claims)
         timeouts = [lost for lost in own if is_announced and lost.sender == name and lost.kind == "unanswered"]
         early = sum(lost.times for lost in timeouts if lost.place.time_ns + thresholds.BLOCKED_NS <= period[1])
-        is_proven = (resets > 0 and back is None) or max(resets, early) >= thresholds.MIN_REFUSALS
+        is_proven = (resets > 0 and (back is None or is_announced)) or max(resets, early) >= thresholds.MIN_REFUSALS
         was_heard = evidence.raft_from(name).within(first_ns, own[0].place.time_ns) is not None
-        if not is_proven and (was_heard or (back is not None and back.time_ns - first_ns < thresholds.BLOCKED_NS)):
+        is_brief = back is not None and back.time_ns - first_ns < thresholds.BLOCKED_NS
+        if is_brief or (was_heard and not is_proven):
             return None
         # Each peer has its own neighbour table, so the conflict lasts until the server reaches all of them.
         is_over = all(lost.last.time_ns <= period[1] + thresholds.RETRY_NS for lost in timeouts)
@@ -176,9 +182,7 @@ class _Address:
         others = (*siblings, *sorted(set(filter(is_literal, evidence.hosts(self._name))) - {self._host}))
         active = (host for host in others if self._is_active(host, first))
         new = next((host for host in active if unresolved or not self._has_coexisted(host, first)), None)
-        # The open sockets of a removed IPv6 address keep sending, while neighbour solicitations get no reply.
-        is_lingering = any(failure.alive for failure in inbound) and bool(unresolved or self._is_announced(mac))
-        if new is None and not is_lingering:
+        if new is None and not self._may_linger(inbound, confirmed_ns):
             return None
         period = self._period(first, back)._replace(successor=new and evidence.directory.on(new), new_host=new)
         if new not in siblings or not inbound or back is not None:
@@ -196,12 +200,11 @@ class _Address:
     def _confirmed_ns(self, until_ns: int) -> int:
         """Return the last time up to `until_ns` at which some host evidently had the address; 0 if none did."""
         evidence, host = self._evidence, self._host
-        signs = evidence.opened_from(host, "accepted") | evidence.opened_to(host, "accepted")
-        signs |= evidence.opened_to(host, "refused")
+        signs = evidence.opened_to(host, "accepted") | evidence.opened_to(host, "refused")
         if ":" not in host:  # unlike IPv6, Linux sends nothing from an IPv4 address that was removed
             signs |= evidence.packets_from(host)
-        last, neighbour_ns = signs.last_until(until_ns), min(evidence.confirmed_ns(host), until_ns)
-        return max(0 if last is None else last.time_ns, neighbour_ns)
+        last = signs.last_until(until_ns)
+        return max(0 if last is None else last.time_ns, min(evidence.confirmed_ns(host), until_ns))
 
     def _other_hosts(self, mac: str) -> list[str]:
         """Return the other addresses from which the host with a MAC address connects to the cluster."""
@@ -210,8 +213,14 @@ class _Address:
         listening = (host for peer in peers if evidence.routes(peer) for host in evidence.hosts(peer))
         if any(claim.mac == mac for host in listening for claim in evidence.claims(host)[-1:] if host != self._host):
             return []  # a router, ipvlan or proxy ARP
-        hosts = (host for host in evidence.hosts_at(mac) if host != self._host)
+        # All hosts behind a router have its MAC address, so one of the two must be known to be on the local link.
+        is_local = any(claim.mac == mac for claim in evidence.source_claims(self._host))
+        hosts = (host for host in evidence.hosts_at(mac) if host != self._host and (is_local or self._is_local(host)))
         return [host for host in hosts if evidence.opened_from(host, "held").first_from(0)]
+
+    def _is_local(self, host: str) -> bool:
+        claims = self._evidence.claims(host)
+        return bool(self._evidence.source_claims(host)) or any(claim.is_unsolicited for claim in claims)
 
     def _is_active(self, host: str, since: Place) -> bool:
         evidence, since_ns = self._evidence, since.time_ns + thresholds.IN_FLIGHT_NS
@@ -223,13 +232,21 @@ class _Address:
         first = self._evidence.opened_from(other, "held").first_from(0)
         return first is not None and self._confirmed_ns(until.time_ns) > first.time_ns + thresholds.TOGETHER_NS
 
-    def _is_announced(self, macs: Iterable[str]) -> bool:
-        """Whether the host has announced another address of this subnet since it last used this one."""
+    def _may_linger(self, failures: Sequence[Unreached], confirmed_ns: int) -> bool:
+        """Whether the host's packets may come from the open sockets of a removed IPv6 address."""
         evidence = self._evidence
-        others = (host for mac in macs for host in evidence.hosts_at(mac) if _subnet(host) == _subnet(self._host))
-        firsts = (claim for host in others if host != self._host for claim in evidence.claims(host)[:1])
-        confirmed_ns = self._confirmed_ns(evidence.end.time_ns) - thresholds.IN_FLIGHT_NS
-        return any(claim.is_unsolicited and claim.place.time_ns > confirmed_ns for claim in firsts)
+        if ":" not in self._host or not any(failure.alive for failure in failures):
+            return False
+        others = (host for claim in self._claims[-1:] for host in evidence.hosts_at(claim.mac) if host != self._host)
+        firsts = (
+            claim for host in others if _subnet(host) == _subnet(self._host) for claim in evidence.claims(host)[:1]
+        )
+        since_ns = confirmed_ns - thresholds.IN_FLIGHT_NS
+        is_announced = any(claim.is_unsolicited and claim.place.time_ns > since_ns for claim in firsts)
+        if is_announced or any(failure.kind == "unresolved" for failure in failures):
+            return True
+        # Such sockets get no ACKs, so each stalls after its first new data.
+        return not confirmed_ns and not evidence.opened_from(self._host, "sent").recurs()
 
     def moved(self, successor: ServerName, lost: Unreached) -> Rebinding:
         """Return the period of a move that Raft traffic shows.

@@ -120,18 +120,21 @@ class _Server:
         An exit closes the connections that the process opened with FIN, because they hold no unread data. A host that
         resets them never had them, and cannot have rebooted so soon.
         """
-        evidence, last_sent = self._evidence, self._raft.last_until(begun.time_ns + thresholds.TOGETHER_NS)
-        if last_sent is None or (ended is not None and ended.time_ns - begun.time_ns < thresholds.BLOCKED_NS):
+        if ended is not None and ended.time_ns - begun.time_ns < thresholds.BLOCKED_NS:
             return False
-        since_ns, until_ns = last_sent.time_ns - thresholds.TOGETHER_NS, (ended or evidence.end).time_ns
+        evidence, wait_ns = self._evidence, self._timing.following_ns
+        alive = self._raft | evidence.at_port(self._name, "accepted")
+        last = alive.last_until(begun.time_ns + thresholds.TOGETHER_NS)
+        if last is None:
+            return False
+        since_ns, until_ns = last.time_ns - wait_ns, (ended or evidence.end).time_ns
         own = [
             (end, link.receiver == self._name)
             for link in evidence.links(self._name)
             for end in link.connections.ended(since_ns, until_ns)
             if end.by_client == (link.sender == self._name) and since_ns <= end.place.time_ns <= until_ns
         ]
-        soon_ns = last_sent.time_ns + self._timing.following_ns
-        is_sudden = any(is_inbound and end.place.time_ns <= soon_ns for end, is_inbound in own)
+        is_sudden = any(is_inbound and end.place.time_ns <= last.time_ns + wait_ns for end, is_inbound in own)
         return is_sudden and all(end.is_reset for end, _ in own)
 
     def refusing(self) -> Iterator[Episode]:
