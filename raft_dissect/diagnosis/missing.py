@@ -144,7 +144,7 @@ def seconds_of(facts: ClusterFacts, absence: Absence) -> float:
     return seconds_between(absence.begun, absence.ended or facts.end or absence.place)
 
 
-def _down(_: ClusterFacts, absence: Absence) -> tuple[str, Advice]:
+def _down(facts: ClusterFacts, absence: Absence) -> tuple[str, Advice]:
     name = server(absence.server)
     evidence = {
         "refused": f"its host refuse{'d' if absence.ended else 's'} connections",
@@ -152,11 +152,11 @@ def _down(_: ClusterFacts, absence: Absence) -> tuple[str, Advice]:
     }.get(absence.evidence, "it closed all its connections")
     if absence.ended is not None:
         return evidence, Advice(f"check the log of {name} from just before it stopped")
-    return evidence, (
-        Advice(
-            f"check the log of {name}, and run `ss -tlnp` on its host to see whether it is listening",
-            "If it does not start, run `sudo raft-dissect disk` there.",
-        )
+    follow_up = "If it does not start, run `sudo raft-dissect disk` there."
+    if not facts.sees_tcp and absence.evidence == "refused" and facts.last_seen(absence.server) is None:
+        follow_up += " If it is listening, another host has its address; add `-i IFACE` to see which."
+    return evidence, Advice(
+        f"check the log of {name}, and run `ss -tlnp` on its host to see whether it is listening", follow_up
     )
 
 
