@@ -127,7 +127,8 @@ class _Address:
         is_proven = (resets > 0 and (back is None or is_announced)) or max(resets, early) >= thresholds.MIN_REFUSALS
         was_heard = evidence.raft_from(name).within(first_ns, own[0].place.time_ns) is not None
         is_brief = back is not None and back.time_ns - first_ns < thresholds.BLOCKED_NS
-        if is_brief or (was_heard and not is_proven):
+        is_suspect = not was_heard and any(failure.last.time_ns >= first_ns for failure in own)
+        if is_brief or not (is_proven or is_suspect):
             return None
         # Each peer has its own neighbour table, so the conflict lasts until the server reaches all of them.
         is_over = all(lost.last.time_ns <= period[1] + thresholds.RETRY_NS for lost in timeouts)
