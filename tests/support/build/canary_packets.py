@@ -212,6 +212,8 @@ def _other_protocols(secret: Canaries) -> Iterator[bytes]:
     yield _connection(secret).data(0, row)
     # Likewise, one that begins at parameters that look like a handshake: two integers and a blob.
     yield _connection(secret).data(0, struct.pack("<3Q8s", 1, secret.integer("integer like a server id"), 8, b"blob"))
+    # If the blob even looks like an address, the engine accepts the handshake.
+    yield _connection(secret).data(0, struct.pack("<3Q8s", 1, secret.integer("accepted id", secrecy="name"), 8, b"a:1"))
 
 
 def _database(secret: Canaries, writes: list[canary_sql.Statement]) -> tuple[list[dict[int, bytes]], bytes]:
