@@ -40,7 +40,7 @@ _USABLE_STATES = ("01", "0A")
 """ESTABLISHED and LISTEN in /proc/net/tcp."""
 _READ_ONLY_OPTIONS = {"ro", "emergency_ro", "shutdown"}
 """After an error in ext4, recent kernels show one of these mount options instead of setting the read-only flag."""
-_MIN_WRITES = 3
+_MIN_WRITES = 2
 _DISK_SAMPLES = 5
 """The latency of the disk is averaged over this many inspections."""
 

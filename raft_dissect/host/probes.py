@@ -6,6 +6,8 @@ LXD and Incus also get two anonymous HTTP requests, which show their clock and w
 from __future__ import annotations
 
 import errno
+import json
+import mmap
 import re
 import socket
 import ssl
@@ -13,7 +15,7 @@ import sys
 import time
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
-from threading import Thread
+from threading import Lock, Thread
 from typing import TYPE_CHECKING, TypeVar
 
 from raft_dissect.util.addresses import canonical, is_literal, is_place, split
@@ -33,6 +35,8 @@ STEP_SECONDS = 4.0
 _LOOKUP_SECONDS = 2.0
 _API_SECONDS = 3.0
 _MAX_HEADER_BYTES = 4096
+_RETRY_SECONDS = 20.0
+"""The pause after an unanswered API request. It is longer than a run without `--wait`."""
 _MAX_ADDRESSES = 4
 """The number of addresses of one name that are used."""
 _MAX_THREADS = 256
@@ -53,6 +57,33 @@ _ERRORS: dict[int | None, ProbeOutcome] = {
 }
 
 
+class Api:
+    """The API of LXD or Incus at the members. Create it before forking: the rounds of probes share its memory.
+
+    A daemon that is starting keeps a file descriptor for each unanswered request, so those are not repeated at once.
+    """
+
+    def __init__(self) -> None:
+        self._memory = mmap.mmap(-1, 1 << 16)
+        self._lock = Lock()
+
+    def is_unanswered(self, endpoint: str) -> bool:
+        """Whether a recent request to this endpoint got no response."""
+        with self._lock:
+            return endpoint in self._recent()
+
+    def note_unanswered(self, endpoint: str) -> None:
+        """Record that a request has just timed out."""
+        with self._lock:
+            self._memory[:] = (
+                json.dumps(self._recent() | {endpoint: time.monotonic()}).encode().ljust(len(self._memory))
+            )
+
+    def _recent(self) -> dict[str, float]:
+        times = json.loads(self._memory[:].strip(b"\0") or b"{}")
+        return {endpoint: at for endpoint, at in times.items() if time.monotonic() - at < _RETRY_SECONDS}
+
+
 def resolve(members: Sequence[Member]) -> tuple[Member, ...]:
     """Return the members with the addresses of their DNS names. A lookup that takes too long leaves `resolved` None."""
     hosts = [split(member.address)[0] for member in members]
@@ -68,17 +99,17 @@ def ip_addresses(member: Member) -> tuple[str, ...]:
     return (host,) if is_literal(host) else member.resolved or ()
 
 
-def probe(members: Sequence[Member], seconds: float = STEP_SECONDS, *, has_api: bool = False) -> tuple[Probe, ...]:
+def probe(members: Sequence[Member], seconds: float = STEP_SECONDS, api: Api | None = None) -> tuple[Probe, ...]:
     """Probe all members at once, within about twice `seconds`. Members without an IP address are left out.
 
-    `has_api` means that the members are LXD or Incus servers.
+    Pass `api` if the members are LXD or Incus servers.
     """
     targets = {
         member.address: [f"[{host}]:{split(member.address)[1]}" for host in ip_addresses(member)] for member in members
     }
     endpoints = [endpoint for each in targets.values() for endpoint in each]
     issuers: list[bytes] = []
-    found = _in_parallel(lambda endpoint: _probe(endpoint, seconds, issuers, has_api), endpoints, 2 * seconds + 1)
+    found = _in_parallel(lambda endpoint: _probe(endpoint, seconds, issuers, api), endpoints, 2 * seconds + 1)
     results = {address: [*filter(None, map(found.get, each))] for address, each in targets.items()}
     return tuple(
         min(each, key=lambda result: _MOST_ALIVE_FIRST.index(result.outcome))._replace(address=address)
@@ -113,7 +144,7 @@ def _look_up(name: str) -> tuple[str, ...] | None:
     return tuple(dict.fromkeys(canonical(str(address[0])) for *_, address in found))[:_MAX_ADDRESSES]
 
 
-def _probe(endpoint: str, seconds: float, issuers: list[bytes], has_api: bool) -> Probe | None:
+def _probe(endpoint: str, seconds: float, issuers: list[bytes], api: Api | None) -> Probe | None:
     """Return None if this host could not make the attempt, which says nothing about the member.
 
     The threads of one round append to `issuers`, and number each issuer by its first position.
@@ -134,7 +165,7 @@ def _probe(endpoint: str, seconds: float, issuers: list[bytes], has_api: bool) -
             return outcome and Probe(
                 endpoint, "rejected" if outcome == "refused" and _got_icmp(connection) else outcome
             )
-        return _handshake(connection, endpoint, issuers, has_api)
+        return _handshake(connection, endpoint, issuers, api)
     return None
 
 
@@ -148,7 +179,7 @@ def _got_icmp(connection: socket.socket) -> bool:
     return True
 
 
-def _handshake(connection: socket.socket, endpoint: str, issuers: list[bytes], has_api: bool) -> Probe:
+def _handshake(connection: socket.socket, endpoint: str, issuers: list[bytes], api: Api | None) -> Probe:
     # The certificate is only read: nothing is sent that would need a trusted peer.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -165,10 +196,10 @@ def _handshake(connection: socket.socket, endpoint: str, issuers: list[bytes], h
         if issuer := certificate_issuer(certificate):
             issuers.append(issuer)
             found = found._replace(issuer=issuers.index(issuer) + 1)
-        return _with_api(found, secured) if has_api else found
+        return found if api is None else _with_api(found, secured, api)
 
 
-def _with_api(found: Probe, connection: ssl.SSLSocket) -> Probe:
+def _with_api(found: Probe, connection: ssl.SSLSocket, api: Api) -> Probe:
     """Add the member's clock and the status of its API. Neither request needs trust, and no body is read.
 
     Go's HTTP server answers `OPTIONS *` itself. A daemon that is starting then leaves the second request unanswered.
@@ -182,9 +213,12 @@ def _with_api(found: Probe, connection: ssl.SSLSocket) -> Probe:
         # The date is rounded down to seconds, and was taken between the request and the response.
         theirs = parsedate_to_datetime(date[1]).timestamp()
         found = found._replace(clock_offset=int(max(theirs - time.time(), 0) + min(theirs + 1 - sent, 0)))
+        if api.is_unanswered(found.address):
+            return found._replace(api_status=0)
         try:
             status = re.match(r"HTTP/1\.[01] ([0-9]{3})", _header(connection, "GET /1.0"))
         except TimeoutError:
+            api.note_unanswered(found.address)
             return found._replace(api_status=0)
         return found._replace(api_status=int(status[1]) if status else None)
     return found

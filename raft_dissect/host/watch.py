@@ -20,7 +20,7 @@ from raft_dissect.capture.host_records import decode_facts, encode_facts
 from raft_dissect.capture.interfaces.namespaces import has_other_network, network_of
 from raft_dissect.capture.interfaces.privileges import drop_privileges
 from raft_dissect.host.inspection import inspections, with_addresses
-from raft_dissect.host.probes import probe, resolve
+from raft_dissect.host.probes import Api, probe, resolve
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -99,6 +99,7 @@ def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None,
     namespace = pid if pid is not None and has_other_network(pid) else None
     # Our resolver speaks only for a server that shares our network and our hosts file.
     resolves = namespace is None and (pid is None or _shares_hosts_file(pid))
+    api = Api() if target.has_api else None
 
     def send(facts: HostFacts, server: LocalServer | None, *, is_first: bool) -> None:
         drop_privileges(user, is_loaded=True)
@@ -106,7 +107,7 @@ def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None,
         if is_first or not probes:
             parent.sendall(encode_facts(facts) + b"\n")
         if probes:
-            parent.sendall(encode_facts(facts._replace(probes=probe(facts.members, has_api=target.has_api))) + b"\n")
+            parent.sendall(encode_facts(facts._replace(probes=probe(facts.members, api=api))) + b"\n")
 
     with network_of(namespace):
         for number, (facts, server) in enumerate(inspections(target)):

@@ -8,9 +8,9 @@ from contextlib import ExitStack, contextmanager, suppress
 import pytest
 
 from raft_dissect.host import probes
-from raft_dissect.host.probes import probe
+from raft_dissect.host.probes import Api, probe
 from raft_dissect.values import Member
-from raft_dissect.values.host import PROBE_MSS
+from raft_dissect.values.host import PROBE_MSS, Probe
 from tests.drills.situations.certificates import self_signed
 from tests.support.paths import CERTIFICATE
 
@@ -86,8 +86,24 @@ def test_lxd_shows_its_clock_and_whether_it_serves_its_api(monkeypatch, offset, 
     responses = {b"OPTIONS *": b"HTTP/1.1 200 OK\r\nDate: Sun, 06 Nov 1994 08:49:37 GMT\r\n\r\n"}
     responses[b"GET /1.0"] = b"HTTP/1.1 %d Status\r\n\r\n" % status
     with serving_tls(CERTIFICATE, responses) as listener:
-        (found,) = probe([member(listener)], PATIENT, has_api=True)
+        (found,) = probe([member(listener)], PATIENT, Api())
     assert (found.api_status, found.clock_offset) == (status, pytest.approx(offset, abs=1))
+
+
+def test_an_unanswered_api_request_is_not_repeated(monkeypatch):
+    requests, api = [], Api()
+
+    def header(_, request):
+        requests.append(request)
+        if request.startswith("GET"):
+            raise TimeoutError
+        return "HTTP/1.1 200 OK\r\nDate: Sun, 06 Nov 1994 08:49:37 GMT"
+
+    monkeypatch.setattr(probes, "_header", header)
+    monkeypatch.setattr(probes, "_RETRY_SECONDS", 3600)
+    with socket.socket() as unused:
+        found = [probes._with_api(Probe("member", "responded"), unused, api).api_status for _ in range(2)]
+    assert (found, requests) == ([0, 0], ["OPTIONS *", "GET /1.0", "OPTIONS *"])
 
 
 def test_a_server_without_tls_responds_by_closing_and_sees_the_mark_of_a_probe():

@@ -24,10 +24,10 @@ _ROUNDS = 1000
 _PROBES = f"""
 import sys
 sys.path.insert(0, sys.argv[1])
-from raft_dissect.host.probes import probe
+from raft_dissect.host.probes import Api, probe
 from raft_dissect.values import Member
 members = [Member(address, "voter") for address in sys.argv[3:]]
-rounds = (probe(members, has_api=sys.argv[2] == "1") for _ in range({_ROUNDS}))
+rounds = (probe(members, api=Api() if sys.argv[2] == "1" else None) for _ in range({_ROUNDS}))
 print(sum(found.outcome == "responded" for each in rounds for found in each))
 """
 _VARYING_FILES = 10
