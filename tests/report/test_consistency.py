@@ -78,7 +78,7 @@ def test_the_bar_of_a_missing_server_lasts_as_long_as_its_text_says(report: Repo
     context = Context(Clock(), (), names_in(report.all_clusters))
     for finding in report.root_causes:
         facts = report.all_clusters[finding.cluster]
-        if finding.evidence in [(absence.place,) for absence in facts.absences]:
+        if finding.kind == "peers_down" or finding.evidence in [(absence.place,) for absence in facts.absences]:
             for bar in finding_stretches([finding], facts, context, report.capture.last_ns or 0)[:1]:
                 for stated in re.findall(r"for ([\d.]+) s", bar.text):
                     assert bar.seconds == pytest.approx(float(stated), rel=0.02, abs=0.15)

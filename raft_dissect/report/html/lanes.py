@@ -328,7 +328,10 @@ def finding_stretches(
 
 
 def _period(finding: Finding, facts: ClusterFacts) -> Interval:
-    """Return when a finding began and ended. A server's absence begins before the packet that proves it."""
+    """Return when a finding began and ended. A silence begins before the packet that proves it."""
+    for gap in facts.leader_unknown if finding.kind == "peers_down" else ():
+        if finding.ended is not None and gap.first.time_ns < finding.ended.time_ns <= gap.last.time_ns:
+            return gap.first.time_ns, finding.ended.time_ns
     for absence in facts.absences:
         if ((absence.server,), (absence.place,)) == (finding.servers[:1], finding.evidence):
             return absence.begun.time_ns, absence.begun.time_ns + round(seconds_of(facts, absence) * 1e9)
