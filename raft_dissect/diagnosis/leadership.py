@@ -189,7 +189,10 @@ def frequent_leader_changes(facts: ClusterFacts) -> Iterator[Finding]:
     advice = Advice("no action is needed if the transfers were planned")
     if ends.total() >= _CHANGES:
         advice = ADVICE.get(ends.most_common(1)[0][0], ADVICE["unknown"])
-    often = f"{counted(len(leaderships) - 1, 'time')} in {duration(seconds)}"
+    changes = [leadership.first for leadership in leaderships[1:]]
+    ended = last_unless_recurring(changes, facts.end)
+    lasted = seconds_between(changes[0], ended or facts.end or leaderships[-1].last)
+    often = f"{counted(len(changes), 'time')} in {duration(lasted)}"
     if len(names) == 1:
         what = f"{server(names[0])} was re-elected {often}"
     else:
@@ -200,8 +203,8 @@ def frequent_leader_changes(facts: ClusterFacts) -> Iterator[Finding]:
         Description(what, context=planned),
         advice,
         names,
-        (leadership.first for leadership in leaderships[1:]),
-        ended=last_unless_recurring([leadership.first for leadership in leaderships[1:]], facts.end),
+        changes,
+        ended=ended,
     )
 
 

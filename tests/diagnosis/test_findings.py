@@ -159,7 +159,7 @@ def test_the_usual_pause_between_two_leaders_is_no_finding() -> None:
 
 def test_repeated_reelection_of_one_leader_is_reported() -> None:
     finding = only(NOTHING._replace(leaders=tuple(leadership(1, 2 + n, 10 * n, 10 * n + 9) for n in range(5))))
-    assert (finding.kind, finding.text) == ("restless_leadership", "Server 1 was re-elected 4 times in 49 s.")
+    assert (finding.kind, finding.text) == ("restless_leadership", "Server 1 was re-elected 4 times in 39 s.")
 
 
 def test_two_leaders_of_one_term_are_a_problem() -> None:

@@ -18,7 +18,7 @@ from raft_dissect.report.text.as_text import report_text
 from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
 from tests.support.effort import thorough
-from tests.support.paths import TEST_DATA
+from tests.support.paths import PCAPS, TEST_DATA
 
 if TYPE_CHECKING:
     from raft_dissect.report import Report
@@ -82,3 +82,11 @@ def test_the_bar_of_a_missing_server_lasts_as_long_as_its_text_says(report: Repo
             for bar in finding_stretches([finding], facts, context, report.capture.last_ns or 0)[:1]:
                 for stated in re.findall(r"for ([\d.]+) s", bar.text):
                     assert bar.seconds == pytest.approx(float(stated), rel=0.02, abs=0.15)
+
+
+def test_the_bar_of_repeated_elections_lasts_as_long_as_its_text_says() -> None:
+    report = analyze(PCAPS / "s2-cowsql-0.22.1.pcap")
+    context = Context(Clock(), (), names_in(report.all_clusters))
+    bars = finding_stretches(report.root_causes, report.clusters[0], context, report.capture.last_ns or 0)
+    (bar,) = (bar for bar in bars if "Leadership changed" in bar.text)
+    assert bar.seconds == pytest.approx(float(re.findall(r"in ([\d.]+) s", bar.text)[0]), abs=0.1)
