@@ -51,3 +51,9 @@ def test_retransmissions_to_the_ports_of_clients_do_not_form_further_clusters():
     report = analyze(OBSERVER / "partition-late.wire.pcap.xz")
     assert len(report.all_clusters) == 1
     assert [finding.kind for finding in report.root_causes] == ["peers_down", "partition"]
+
+
+def test_a_server_whose_routes_return_does_not_blame_the_peers_that_it_tried_meanwhile():
+    """Stand-by fd77::6 has no route to any member for 18 s. Afterwards it exchanges packets only with the leader."""
+    (facts,) = analyze(OBSERVER / "no-route.inside.pcapng.xz").all_clusters
+    assert [(absence.evidence, absence.ended is not None) for absence in facts.absences] == [("isolated", True)] * 6

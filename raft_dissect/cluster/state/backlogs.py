@@ -49,9 +49,10 @@ def backlogs(facts: ClusterFacts, evidence: Evidence) -> tuple[Backlog, ...]:
 
 def _is_observable(backlog: Backlog, facts: ClusterFacts, evidence: Evidence) -> bool:
     """Whether acknowledgements that the capture dropped cannot explain the lag. A rejection proves it."""
-    if any(catch_up.follower == backlog.follower and catch_up.finished is None for catch_up in facts.catch_ups):
+    if any(found.follower == backlog.follower and not (found.finished or found.unread) for found in facts.catch_ups):
         return True
-    waits = (pair.behind_since_ns for pair in facts.replication if pair.follower == backlog.follower)
+    waits = [pair.behind_since_ns for pair in facts.replication if pair.follower == backlog.follower]
+    waits.append(backlog.place.time_ns)
     # A stream is readable again only some seconds after a gap.
     is_lost = any(evidence.drops.within(ns - thresholds.RETRY_NS, ns + facts.timing.following_ns) for ns in waits if ns)
     return not is_blind(evidence) and not (is_lost and backlog.evidence == "entries")

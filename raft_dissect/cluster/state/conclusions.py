@@ -76,7 +76,13 @@ def _observable_attempts(facts: ClusterFacts, evidence: Evidence) -> ClusterFact
         first = min(Place(last.time_ns - round(silence.seconds * 1e9), 0), silence.place)
         if seen := observable(first, last, evidence):
             silences.append(silence._replace(seconds=min(silence.seconds, (seen[1].time_ns - seen[0].time_ns) / 1e9)))
-    return facts._replace(unreached=tuple(unreached), silences=tuple(silences))
+    catch_ups = (
+        catch_up
+        if catch_up.finished or observable(catch_up.place, evidence.end, evidence)
+        else catch_up._replace(unread=True)
+        for catch_up in facts.catch_ups
+    )
+    return facts._replace(unreached=tuple(unreached), silences=tuple(silences), catch_ups=tuple(catch_ups))
 
 
 def _is_misaddressed(fault: LinkFault, rebinding: Rebinding) -> bool:

@@ -9,11 +9,12 @@ reaches the observer. Refusals, exits and ICMP errors are observed directly, and
 
 from __future__ import annotations
 
-from functools import cache, cached_property, partial
+from functools import cache, cached_property, partial, reduce
+from operator import or_
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.state.causes import attempts
+from raft_dissect.cluster.state.causes import attempts, verdict
 from raft_dissect.util.units import NEVER_NS
 
 if TYPE_CHECKING:
@@ -105,9 +106,8 @@ class Observers:
 
     def _with_observer(self, episode: Episode) -> Episode:
         evidence, name = self._evidence, episode.server
-        misaddressed = {
-            n for found in self._rebound if episode.overlaps(found.first, found.last) for n in found.servers
-        }
+        rebound = (found for found in self._rebound if episode.overlaps(found.first, found.last))
+        misaddressed = {server for found in rebound for server in found.servers}
         if name in misaddressed:
             return episode.observing("address rebound", "observer answered")
         period = episode.begun.time_ns - evidence.timing.following_ns, (episode.ended or evidence.end).time_ns
@@ -117,19 +117,30 @@ class Observers:
         observers |= {outage.sender for outage in failing}
         if misaddressed and misaddressed >= (observers or senders):
             return episode._replace(attempts=episode.attempts - {"observer answered"} | {"observer rebound"})
-        if "observer answered" in episode.attempts or episode.evidence == "isolated":
+        cause, remaining = verdict(episode.attempts)
+        if cause is not None or "observer_at_fault" not in remaining or episode.evidence == "isolated":
             return episode
-        is_answered = (
-            not observers
-            or any(self._is_reached(observer, episode) for observer in observers)
-            or (failing and "raft unanswered" not in episode.attempts and self._has_link(episode, failing))
-        )
-        return episode.observing("observer answered") if is_answered else episode
+        return self._tested(episode, observers, failing) if observers else episode.observing("observer answered")
+
+    def _tested(self, episode: Episode, observers: Collection[ServerName], failing: Sequence[Outage]) -> Episode:
+        """Look for a witness at the time of the attempts; `failing` are the outages towards the server."""
+        evidence, until_ns = self._evidence, (episode.ended or self._evidence.end).time_ns
+        requests = (evidence.raft_from(observer, episode.server).last_until(until_ns) for observer in observers)
+        tried = max((*(outage.last for outage in failing), *filter(None, requests)))
+        tested = _while_failing(episode, tried, evidence)
+        if any(self._is_reached(observer, episode, tested) for observer in observers) or (
+            failing and "raft unanswered" not in episode.attempts and self._has_link(episode, failing, tested)
+        ):
+            return episode.observing("observer answered")
+        # Once the observer is reached again, and no longer tries the server, nothing is left to explain.
+        inbound = reduce(or_, map(evidence.raft_to, observers))
+        is_over = episode.ended is None and inbound.first_from(tried.time_ns + thresholds.RETRY_NS)
+        return episode._replace(ended=inbound.first_from(tried.time_ns)) if is_over else episode
 
     def _failing(self, sender: ServerName, receiver: ServerName, period: _Period) -> list[Outage]:
         return [outage for outage in self._outages.get(receiver, {}).get(sender, ()) if outage.overlaps(*period)]
 
-    def _is_reached(self, observer: ServerName, episode: Episode) -> bool:
+    def _is_reached(self, observer: ServerName, episode: Episode, tested: _Period) -> bool:
         """Whether a member could send to the observer's port during an episode."""
         evidence, name = self._evidence, episode.server
         is_delivered = "link answered" in episode.attempts or (
@@ -137,37 +148,39 @@ class Observers:
         )
         # After an outage at the observer, new client connections work long before the peers' Raft connections do.
         needs_raft = "raft unanswered" in episode.attempts and not is_delivered
-        if any(self._witnesses(observer, *found, episode) for found in self._inbound(observer, needs_raft)):
+        if any(self._witnesses(observer, *found, episode, tested) for found in self._inbound(observer, needs_raft)):
             return True
         if not is_delivered or self._may_have_moved(observer, episode):
             return False
         # The server's own connection to the observer counts. Had it broken, the capture would show retransmissions.
-        first_ns, last_ns = _while_failing(episode, evidence.end)
+        first_ns, last_ns = tested
         held = (connection for route in evidence.routes(observer, name) for connection in route.open)
         return any(connection.is_established and connection.is_acknowledged for connection in held) or bool(
             evidence.raft_from(name, observer).within(first_ns - evidence.timing.campaign_ns, last_ns)
         )
 
-    def _has_link(self, episode: Episode, failing: Sequence[Outage]) -> bool:
+    def _has_link(self, episode: Episode, failing: Sequence[Outage], tested: _Period) -> bool:
         """Whether a third host responded while TCP failed, which needs no listener on the observer's side."""
         if any(failure.by is not None for outage in failing for failure in outage.failures):
             return True
         observer, *others = {outage.sender for outage in failing}
         if others:
             return True  # several hosts do not lose their links at once
-        if any(self._witnesses(observer, *found, episode) for found in self._responses(observer)):
+        if any(self._witnesses(observer, *found, episode, tested) for found in self._responses(observer)):
             return True
         if self._may_have_moved(observer, episode):
             return False
         hosts = (found for found in self._evidence.packets_by_host if found[0] not in (observer, episode.server))
-        return any(self._witnesses(observer, *found, episode) for found in hosts)
+        return any(self._witnesses(observer, *found, episode, tested) for found in hosts)
 
-    def _witnesses(self, observer: ServerName, peer: ServerName, signs: LifeSigns, episode: Episode) -> bool:
+    def _witnesses(
+        self, observer: ServerName, peer: ServerName, signs: LifeSigns, episode: Episode, tested: _Period
+    ) -> bool:
         """Whether a peer sent to the observer during an episode, while the link between the two worked.
 
         Otherwise one fault at the observer, such as an address that alternates between two hosts, explains everything.
         """
-        first_ns, last_ns = _while_failing(episode, self._evidence.end)
+        first_ns, last_ns = tested
         period = first_ns - thresholds.RETRY_NS, last_ns
         # A failure towards the observer leaves its link intact, and one from it does not keep responses away.
         ends = (peer, observer) if "raft unanswered" in episode.attempts else (observer, peer)
@@ -216,8 +229,8 @@ def _responses(evidence: Evidence, observer: ServerName) -> _Signs:
     return [(peer, signs) for peer, signs in found if signs.first_from(0)]
 
 
-def _while_failing(episode: Episode, end: Place) -> _Period:
-    """Return the part of an episode in which the fault surely lasted.
+def _while_failing(episode: Episode, tried: Place, evidence: Evidence) -> _Period:
+    """Return the part of an episode in which the fault surely lasted; `tried` is the last attempt.
 
     After the observer's link recovers, TCP's backoff lets some peers return later than others.
     """
@@ -225,5 +238,6 @@ def _while_failing(episode: Episode, end: Place) -> _Period:
     first_ns = (episode.place if is_of_tcp else episode.begun).time_ns
     # The last second of a capture may hold a segment that will turn out not to have been acknowledged.
     margin_ns = thresholds.RETRY_NS if is_of_tcp or episode.ended else thresholds.JUST_NOW_NS
-    last_ns = (episode.ended or end).time_ns - margin_ns
+    due_ns = tried.time_ns + evidence.timing.following_ns * ("raft unanswered" in episode.attempts)
+    last_ns = min((episode.ended or evidence.end).time_ns - margin_ns, due_ns)
     return first_ns + thresholds.TOGETHER_NS // 2, max(last_ns, first_ns + thresholds.TOGETHER_NS * 3 // 2)
