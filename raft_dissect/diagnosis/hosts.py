@@ -162,8 +162,8 @@ def _connections(facts: ClusterFacts, view: HostView, name: ServerName, own: Mem
 
 def _uncontacted(view: HostView, name: ServerName, own: Member) -> Finding:
     host, here = split(own.address)[0], listed(own.hosts, "or")
-    detail = "a majority of the voters responds to its probes, but none connects to it"
-    if view.attempts.is_turned_away and own.role == "voter":
+    detail = "a majority of the voters responds to its probes, but no leader contacts it"
+    if view.attempts.is_turned_away:
         text = Description("was probably removed from the cluster, because its peers close all its connections", detail)
         advice = Advice("check the member list and the trusted certificates on another member")
         return _finding("not_contacted", name, text, advice)

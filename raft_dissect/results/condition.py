@@ -14,7 +14,7 @@ from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
 from raft_dissect.diagnosis.next_step import capture_at, next_steps, remarks
 from raft_dissect.diagnosis.words import server, servers
-from raft_dissect.results.members import MemberState, member_states, slow_store_seconds
+from raft_dissect.results.members import MemberState, member_states, slow_response_seconds
 from raft_dissect.util.addresses import split
 from raft_dissect.util.references import Text, joined
 from raft_dissect.util.reprs import brief, counts
@@ -247,9 +247,9 @@ def _in_doubt(facts: ClusterFacts, known: Condition, leader: ServerName, doubt: 
 
 def _slow_disks(facts: ClusterFacts) -> str:
     """Return the disks to check while a few slow writes do not prove a fault yet; empty for other doubts."""
-    slow = [server.name for server in facts.servers if slow_store_seconds(facts, server.name) is not None]
+    slow = [server.name for server in facts.servers if slow_response_seconds(facts, server.name) is not None]
     if slow:
-        return f"check its disk, and that of {servers(slow)}, where entries were slow to persist"
+        return f"check its disk, and that of {servers(slow)}, whose responses are slow"
     return "check its disk and its load" if facts.write_doubt and facts.write_doubt.kind == "slow" else ""
 
 
@@ -289,8 +289,8 @@ def _seen_by_follower(facts: ClusterFacts, found: Condition) -> str | None:
     if name is None or found.leader is None or states[name] != "follower" or (found.members and found.members.missing):
         return None
     following = f"{server(name)} follows the leader, {server(found.leader)}"
-    if (seconds := slow_store_seconds(facts, name)) is not None:
-        return f"{following}, but took {duration(seconds)} to persist its latest entries, so check its disk"
+    if (seconds := slow_response_seconds(facts, name)) is not None:
+        return f"{following}, but took {duration(seconds)} to respond to it, so check its disk and its load"
     probed = {probed for probed, probe in facts.hosts[0].probes if probe.outcome == "responded"}
     respond = bool(probed) and probed >= states.keys() - {name}
     others = "the other members respond, but only the leader sees whether they keep up"

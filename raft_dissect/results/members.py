@@ -21,6 +21,7 @@ State = Literal[
 Source = Literal["traffic", "estimate", "host", "probe"]
 """`traffic`: Raft messages or TCP. `estimate`: the pattern of encrypted traffic. `host`: the local inspection."""
 
+_LATE_SECONDS = 1.0
 _ABSENT: dict[AbsenceKind, State] = {
     "down": "down",
     "gone": "unreachable",
@@ -93,6 +94,13 @@ def _state(facts: ClusterFacts, found: Health, name: ServerName) -> tuple[State,
         if outcomes
         else ("unknown", None)
     )
+
+
+def slow_response_seconds(facts: ClusterFacts, name: ServerName) -> float | None:
+    """Like `slow_store_seconds`, but also for a very late response whose request the capture cannot identify."""
+    spreads = (pair.follower_seconds for pair in facts.replication if pair.follower == name)
+    longest = max((spread.max for spread in spreads if spread is not None), default=0)
+    return slow_store_seconds(facts, name) or (longest if longest >= _LATE_SECONDS else None)
 
 
 def slow_store_seconds(facts: ClusterFacts, name: ServerName) -> float | None:

@@ -4,8 +4,11 @@ import json
 
 import pytest
 
+from raft_dissect import api
 from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.capture.process_records import decode_record, encode_record
+from raft_dissect.commands.referral import with_wait_hint
+from raft_dissect.results.condition import conditions
 from raft_dissect.values import Member, Place, ProcessEvent, TimePassed
 from raft_dissect.values.host import HostFacts, Probe, ServerProcess
 from tests.support.build.heartbeats import beat, heartbeats
@@ -238,6 +241,16 @@ def test_a_member_whose_firewall_drops_its_peers_names_the_firewall(capture):
     assert "firewall" not in run("health", capture(facts, _attempts("10.0.0.77", "10.0.0.3"))).out
 
 
+@pytest.mark.parametrize(("connections", "is_removed"), [(8, True), (2, False)])
+def test_an_lxd_voter_whose_connections_are_all_closed_was_probably_removed(capture, connections, is_removed):
+    frames = []
+    for port in range(40000, 40000 + connections):
+        link = Connection(Address("10.0.0.3", port), Address("10.0.0.1", 9001))
+        frames += [*link.opening(), link.data(0, b"request"), link.reply(0, b"denied", received=7), link.fin(7)]
+    file = capture(_probed(3, api_status=(200, 200, 0)), capture_of(frames, step_ns=SECOND // 6))
+    assert ("was probably removed" in run("health", file).out) == is_removed
+
+
 def test_a_member_whose_name_has_a_new_address_names_the_old_one(capture):
     facts = _named(host(3, probes={}, process=RUNNING._replace(is_contacted=False)), ("10.0.0.33",))
     file = capture(facts._replace(own=facts.members[2]), _attempts("10.0.0.1", "10.0.0.3"))
@@ -348,3 +361,12 @@ def test_a_damaged_record_is_skipped(record):
 def test_a_record_of_a_later_release_keeps_its_known_facts():
     event = inspected(host(2, probes={}))
     assert decode_record(encode_record(event).replace(b"{", b'{"later":1,'), event.place) == event
+
+
+def test_a_watch_that_the_time_limit_cuts_short_keeps_faults_but_is_never_healthy(capture):
+    def cut_short(facts):
+        return with_wait_hint(conditions(api.report(capture(facts, LEADING))), is_cut_short=True)[0]
+
+    unfinished = cut_short(host(1))
+    assert (unfinished.state, "--wait" in unfinished.next_step) == ("unknown", True)
+    assert cut_short(host(1, free_bytes=0)).state == "degraded"

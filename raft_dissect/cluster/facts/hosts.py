@@ -24,7 +24,7 @@ class Attempts(NamedTuple):
     other_host: str | None = None
     """A host that is no member's, and that a peer tries in vain."""
     is_turned_away: bool = False
-    """Whether the server keeps opening connections to LXD or Incus peers, and none of them lasts."""
+    """Whether a voter keeps opening connections to LXD or Incus peers, and none of them lasts."""
 
 
 class HostView(NamedTuple):

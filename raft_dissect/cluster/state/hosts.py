@@ -159,7 +159,9 @@ def has_responding_quorum(facts: ClusterFacts, view: HostView) -> bool:
 def is_uncontacted(facts: ClusterFacts, view: HostView) -> bool:
     """Whether a majority of the voters responds to probes, but no leader or candidate connects to this host."""
     own, process = view.facts.own, view.facts.process
-    if own is None or process is None or process.is_contacted or view.is_spare or has_leader(facts, view):
+    if own is None or process is None or view.is_spare or has_leader(facts, view):
+        return False
+    if process.is_contacted and not view.attempts.is_turned_away:  # LXD may keep an API connection to a removed member
         return False
     return has_responding_quorum(facts, view) and view.place.time_ns - process.started_ns >= facts.timing.reconnect_ns
 
@@ -213,10 +215,11 @@ def _attempts(
     begun = (each.accepted or view.first for route in routes for each in route.open if each.is_established)
     is_brief = all(end_ns - place.time_ns < _SHORT_NS for place in begun)
     closed = sum(len(route.ended(view.first.time_ns)) for route in routes)
+    is_served = any(probe.api_status and not probe.is_api_unavailable for _, probe in view.probes)
     return Attempts(
         failing=tuple(dict.fromkeys(name for name, host, kind in tried if host in here and kind != "unresolved")),
         other_host=next((host for _, host, _ in tried if host not in here and host not in peers), None),
-        is_turned_away=is_brief and closed >= _TURNED_AWAY and any(probe.api_status for _, probe in view.probes),
+        is_turned_away=is_brief and closed >= _TURNED_AWAY and own.role == "voter" and is_served,
     )
 
 
