@@ -365,7 +365,7 @@ def test_a_record_of_a_later_release_keeps_its_known_facts():
 
 def test_a_watch_that_the_time_limit_cuts_short_keeps_faults_but_is_never_healthy(capture):
     def cut_short(facts):
-        return with_wait_hint(conditions(api.report(capture(facts, LEADING))), is_cut_short=True)[0]
+        return with_wait_hint(conditions(api.analyze(capture(facts, LEADING))), is_cut_short=True)[0]
 
     unfinished = cut_short(host(1))
     assert (unfinished.state, "--wait" in unfinished.next_step) == ("unknown", True)
