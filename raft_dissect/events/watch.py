@@ -370,11 +370,12 @@ class Watch:
             yield ClusterEvent(kind, place, fact, number)
 
     def _forget(self, now_ns: int) -> None:
-        """Drop the history that is older than `HISTORY_NS`."""
-        self._forgot_ns = now_ns
+        """Drop the history that is older than `HISTORY_NS`. An idle cluster has none, so it waits for its review."""
         before = self._before_ns = max(now_ns - HISTORY_NS, 0)
-        for analysis in self._analyses.present():
-            analysis.forget(before)
+        for analysis, state in self._clusters.items():
+            if state.diagnosed_ns == now_ns or self._is_review_due(analysis, state, now_ns):
+                analysis.forget(before)
+        self._forgot_ns = now_ns
         if self.estimated is not None:
             self.estimated.forget(before)
         self._emitted = {key: time for key, time in self._emitted.items() if time >= before or key[0] == "server"}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from operator import attrgetter
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -13,7 +12,6 @@ OVERDUE_NS = 1_100_000_000
 
 With this value, a check every 100 ms detects every pause that `Activity` records.
 """
-_last_ns = attrgetter("last_ns")
 
 
 class ExpectedHeartbeats:
@@ -44,4 +42,8 @@ class ExpectedHeartbeats:
         """Return the time of the next poll, assuming that no further heartbeat arrives; 0 if none is expected."""
         if not self.senders:
             return 0
-        return min(self.until_ns, min(map(_last_ns, self.senders)) + OVERDUE_NS)
+        last_ns = self.until_ns - OVERDUE_NS
+        for sender in self.senders:  # faster than `min`, and runs for every round of heartbeats
+            if sender.last_ns < last_ns:
+                last_ns = sender.last_ns
+        return last_ns + OVERDUE_NS
