@@ -36,16 +36,16 @@ def return_ns(absence: Absence, facts: ClusterFacts) -> int:
     """Return how long a server must have been back.
 
     A host that sends again is still missing if the next retransmission does not reach it. If the process was running
-    all along, a single message does not show that it follows its leader again.
+    all along, it follows its leader again only if it has stopped requesting votes.
     """
     if absence.kind == "gone" and absence.reached is None:
         return thresholds.BACKOFF_NS
-    return 2 * facts.timing.following_ns if absence.kind in ("cut_off", "unresponsive") else 0
+    return facts.timing.campaign_ns if absence.kind in ("cut_off", "unresponsive") else 0
 
 
 def end_ns(finding: Finding, facts: ClusterFacts) -> int:
     """Return how long ago a finding must have ended, for the same reason as in `return_ns`."""
-    return 2 * facts.timing.following_ns if finding.kind == "server_unresponsive" else 0
+    return facts.timing.campaign_ns if finding.kind == "server_unresponsive" else 0
 
 
 def finding_ns(finding: Finding, facts: ClusterFacts) -> int:

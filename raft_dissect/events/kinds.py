@@ -169,7 +169,11 @@ KINDS: dict[str, Kind] = {
         "problem",
         topics=("logs", "network"),
     ),
-    "server_back": Kind("a missing server is back", "{server} is back after {seconds}", "good"),
+    "server_back": Kind(
+        "a missing server is back; after `cut_off` or `unresponsive`, for two election timeouts",
+        "{server} is back after {seconds}",
+        "good",
+    ),
     "quorum_lost": Kind(
         "too few voters are reachable to elect a leader",
         "quorum lost: {up}/{voters} voters reachable, {needed} needed",

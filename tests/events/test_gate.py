@@ -91,7 +91,7 @@ def test_an_unresponsive_server_is_not_back_because_of_a_single_message() -> Non
     assert outages(own, NOTHING, 35, absent(2, "unresponsive", 30)) == [("server_missing", 2)]
     assert outages(own, NOTHING, 41, first) == []
     assert outages(own, NOTHING, 45, first, absent(2, "unresponsive", 41)) == []
-    assert outages(own, NOTHING, 54, first, absent(2, "unresponsive", 41, 50)) == [("server_back", 2)]
+    assert outages(own, NOTHING, 57, first, absent(2, "unresponsive", 41, 50)) == [("server_back", 2)]
 
 
 def test_an_outage_that_began_in_encrypted_traffic_ends_under_the_id_of_its_server() -> None:
