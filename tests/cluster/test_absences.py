@@ -416,7 +416,7 @@ def test_a_connection_with_selective_acks_has_not_lost_its_state() -> None:
 def test_a_cluster_size_of_two_is_not_claimed_while_a_third_server_is_being_dialled() -> None:
     """Another host takes the address of a follower, one of three voters, which then reaches neither of its peers."""
     shown = run("events", str(TEST_DATA / "reported" / "duplicate-address.inside.pcapng.xz")).out
-    assert "Several hosts claim the address of server 10.77.0.2" in shown
+    assert "Another host took over the address of server 10.77.0.2" in shown
     assert "2 of the 2 servers" not in shown
 
 

@@ -65,7 +65,10 @@ class _Address:
 
     def _new_mac(self) -> Rebinding | None:
         """A change of the MAC address is harmless if the server keeps working, or if it had exited before."""
-        changes = _changes(self._claims)
+        # Before the first announcement, only the server's own packets may have shown its MAC address.
+        own = self._evidence.source_claims(self._host)[:1] if self._claims[0].is_unsolicited else []
+        claims = [*(claim for claim in own if claim < self._claims[0]), *self._claims]
+        changes = _changes(claims)
         if not changes:
             return None
         evidence, last = self._evidence, changes[-1].place
@@ -79,12 +82,12 @@ class _Address:
         if first is None and (back is not None or not suspect):
             return None
         is_settled = back is not None and evidence.end.time_ns - last.time_ns > _SETTLED_NS
-        former = self._claims[0].mac
+        former = claims[0].mac
         return self._period(first or suspect[0], back if is_settled else None)._replace(
             basis="new_mac",
             is_proven=first is not None,
             successor=next(map(evidence.directory.on, self._other_hosts(former)), None),
-            macs=tuple(dict.fromkeys(claim.mac for claim in self._claims)),
+            macs=tuple(dict.fromkeys(claim.mac for claim in claims)),
             claims=tuple(change.place for change in changes),
         )
 
@@ -137,10 +140,11 @@ class _Address:
         )
 
     def _peer_mac(self) -> Rebinding | None:
-        """The host that refuses the connections for a server that was never seen is that of another member."""
+        """The host that refuses the connections is another member's, and the server does not send from there."""
         evidence, mac = self._evidence, self._claims[-1].mac
         refusals = [failure for failure in self._failures if failure.kind == "refused" and self._is_tried(failure)]
-        if not refusals or self._facts.last_seen(self._name) is not None:
+        server = self._facts.server(self._name)
+        if not refusals or (server is not None and server.last_seen is not None and server.host == self._host):
             return None
         macs = self._macs_of_members()
         holders = [host for host, known in macs.items() if known == mac]
