@@ -46,6 +46,15 @@ def _record(report: Report, clock: Clock) -> Record:
     }
 
 
+def _members(facts: ClusterFacts) -> Record:
+    """Return the member list under its key; nothing if there is none."""
+    rows = [
+        {"server": server, "name": member.name, "address": member.address, "id": member.id, "role": member.role}
+        for server, member in facts.listed
+    ]
+    return {"members": [with_id_strings(row, "server", "id") for row in rows]} if rows else {}
+
+
 class _Writer:
     def __init__(self, files: tuple[str, ...], clock: Clock) -> None:
         self._clock = clock
@@ -99,13 +108,13 @@ class _Writer:
         lists = {name: partial(self._each, getattr(facts, name)) for name in _LISTS if hasattr(facts, name)}
         terms = partial(self._terms, facts)
         record = {"servers": lists.pop("servers"), "terms": terms, **lists, "vantage": facts.vantage}
-        return with_id_strings(record, "vantage")
+        return with_id_strings(record | _members(facts), "vantage")
 
     def estimated(self, facts: ClusterFacts) -> Record:
         """Return the record of an estimated cluster, which has only the lists of facts that can be estimated."""
         lists = {name: [*map(self._estimate, getattr(facts, name))] for name in _LISTS if name in ESTIMATED}
         record = {"estimate": True, "confirmed": facts.confirmed, **lists, "vantage": facts.vantage}
-        return with_id_strings(record, "vantage")
+        return with_id_strings(record | _members(facts), "vantage")
 
     def _estimate(self, fact: object) -> Record:
         return {key: None if key in UNREADABLE else value for key, value in self._facts.fact(fact).items()}

@@ -313,6 +313,15 @@ def test_an_old_inspection_supplies_only_the_members(tmp_path):
     assert done.out.startswith("healthy: server node1 is leader (term 2); 3/3 voters up")
 
 
+def test_the_report_of_a_bundle_has_the_names_ids_and_roles_of_the_member_table(capture):
+    file = capture(host(2).lasting(), FOLLOWING)
+    (cluster,) = json.loads(run("report", "--json", file).out)["clusters"]
+    listed, table = (
+        [(row["name"], row["id"], row["role"]) for row in each["members"]] for each in (cluster, health(file))
+    )
+    assert listed == table == [(f"node{n}", n, "voter") for n in (1, 2, 3)]
+
+
 def test_the_table_appears_only_on_a_terminal_and_fits_it(capture):
     file = capture(host(2, probes={3: "refused"}), FOLLOWING)
     assert len(run("health", file).lines) == 1
