@@ -57,3 +57,14 @@ def test_a_server_whose_routes_return_does_not_blame_the_peers_that_it_tried_mea
     """Stand-by fd77::6 has no route to any member for 18 s. Afterwards it exchanges packets only with the leader."""
     (facts,) = analyze(OBSERVER / "no-route.inside.pcapng.xz").all_clusters
     assert [(absence.evidence, absence.ended is not None) for absence in facts.absences] == [("isolated", True)] * 6
+
+
+def test_packets_that_a_server_cannot_acknowledge_do_not_clear_it():
+    """Follower 10.77.0.2 is unplugged, and the others keep their leader."""
+    (facts,) = analyze(TEST_DATA / "outages" / "isolated.whole.pcapng.xz").all_clusters
+    assert ({absence.evidence for absence in facts.absences}, facts.leaderless) == ({"isolated"}, ())
+
+
+def test_without_a_leader_the_links_that_the_capturing_server_loses_do_not_cut_off_its_peers():
+    """Member fd77::4 has had no route to its five peers since before the capture."""
+    assert missing_at_any_time("blackhole-late.wire.pcap.xz") == ["fd77::4"]

@@ -161,7 +161,7 @@ class Observers:
 
     def _has_link(self, episode: Episode, failing: Sequence[Outage], tested: _Period) -> bool:
         """Whether a third host responded while TCP failed, which needs no listener on the observer's side."""
-        if any(failure.by is not None for outage in failing for failure in outage.failures):
+        if any(map(_drew_an_error, failing)):
             return True
         observer, *others = {outage.sender for outage in failing}
         if others:
@@ -170,6 +170,8 @@ class Observers:
             return True
         if self._may_have_moved(observer, episode):
             return False
+        if observer == self._evidence.vantage and not self._evidence.packets(observer).within(*tested):
+            return False  # it receives, but not even its ACKs leave the host
         hosts = (found for found in self._evidence.packets_by_host if found[0] not in (observer, episode.server))
         return any(self._witnesses(observer, *found, episode, tested) for found in hosts)
 
@@ -182,12 +184,11 @@ class Observers:
         """
         first_ns, last_ns = tested
         period = first_ns - thresholds.RETRY_NS, last_ns
-        # A failure towards the observer leaves its link intact, and one from it does not keep responses away.
-        ends = (peer, observer) if "raft unanswered" in episode.attempts else (observer, peer)
-        for outage in self._failing(*ends, period):
-            if any(failure.by is not None for failure in outage.failures) and outage.sender == observer:
-                continue  # the peer's side sent an error, so the packets arrived
-            if signs.within(first_ns, outage.first.time_ns - 1):
+        outages = self._failing(peer, observer, period)
+        if "raft unanswered" not in episode.attempts:  # otherwise only the direction of the responses matters
+            outages += [outage for outage in self._failing(observer, peer, period) if not _drew_an_error(outage)]
+        for outage in sorted(outages, key=lambda outage: outage.first):
+            if signs.within(first_ns, min(outage.first.time_ns - 1, last_ns)):
                 return True
             first_ns = NEVER_NS if outage.ended is None else max(first_ns, outage.ended.time_ns + thresholds.RETRY_NS)
         return signs.within(first_ns, last_ns) is not None
@@ -212,6 +213,11 @@ class Observers:
             for host, listener, sent in evidence.requests_from_undialled()
             if listener != evidence.vantage and (last := sent.last_until(evidence.end.time_ns))
         ]
+
+
+def _drew_an_error(outage: Outage) -> bool:
+    """Whether another host responded with an ICMP error, so that the sender's own link works."""
+    return any(failure.by is not None for failure in outage.failures)
 
 
 def _inbound(evidence: Evidence, observer: ServerName, only_raft: bool) -> _Signs:

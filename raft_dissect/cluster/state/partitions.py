@@ -31,14 +31,12 @@ def cut_off(facts: ClusterFacts, observers: Observers, evidence: Evidence) -> It
             and hub == facts.vantage
             and observers.loses_packets(hub, _peers(hub, concurrent), fault.place, until)
         )
-        if hub is not None and _is_alone(hub, concurrent, evidence):
-            if is_ambiguous:
-                peer = fault.receiver if fault.sender == hub else fault.sender
-                yield Episode(peer, attempts("link unanswered"), fault.place, fault.place, fault.ended, "isolated")
-                continue
-            name: ServerName | None = hub
-        else:
-            name = _without_leader(fault, hub, facts, evidence)
+        is_alone = hub is not None and _is_alone(hub, concurrent, evidence)
+        if is_ambiguous and (is_alone or facts.acting_leader(until.time_ns) is None):
+            peer = fault.receiver if fault.sender == hub else fault.sender
+            yield Episode(peer, attempts("link unanswered"), fault.place, fault.place, fault.ended, "isolated")
+            continue
+        name = hub if is_alone else _without_leader(fault, hub, facts, evidence)
         if name is not None and not (is_ambiguous and name == hub) and not _is_reached(name, fault, facts, evidence):
             ended = fault.ended or _follows_another(name, fault, facts, evidence)
             yield Episode(name, attempts("link unanswered", "observer answered"), fault.place, fault.place, ended)
@@ -98,7 +96,7 @@ def _without_leader(
         return (ends - {after.leader}).pop() if is_answered or stays else None
     if before is not None and leads and before.leader in ends:
         return (ends - {before.leader}).pop() if _kept_its_quorum(before, fault, evidence) else before.leader
-    return None if hub is None or leads else (ends - {hub}).pop()
+    return None if hub in (None, facts.vantage) or leads else (ends - {hub}).pop()
 
 
 def _kept_its_quorum(leader: Leadership, fault: LinkFault, evidence: Evidence) -> bool:

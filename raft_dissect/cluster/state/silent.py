@@ -66,13 +66,19 @@ class _Server:
         # A server that loads its log ignores requests that were delivered.
         is_starting = self._is_starting(asked or shown, until)
         if evidence.sees_tcp and self._raft.within(first_ns, min(until.time_ns - thresholds.TOGETHER_NS, soon_ns)):
-            return episode.observing("raft answered") if is_starting else episode.observing(*_ASKS_FOR_VOTES)
+            is_busy = is_starting or self._resumes_leading(begun)
+            return episode.observing("raft answered") if is_busy else episode.observing(*_ASKS_FOR_VOTES)
         if not evidence.packets(self._name).within(due_ns, max(due_ns + thresholds.IN_FLIGHT_NS, last_ns)):
             return episode
         is_delivered = self._receives(begun, ended) and not is_starting and not self._may_be_in_backoff(begun, until)
         return (
             episode.observing("host answered", "link answered") if is_delivered else episode.observing("host answered")
         )
+
+    def _resumes_leading(self, begun: Place) -> bool:
+        """Whether the server sends heartbeats from `begun` on, as a deposed leader does when it wakes up."""
+        own = (leadership.first for leadership in self._facts.leaders if leadership.leader == self._name)
+        return any(abs(first.time_ns - begun.time_ns) <= thresholds.TOGETHER_NS for first in own)
 
     def _stalled(self, begun: Place, until: Place) -> bool:
         """Whether the server left a handshake unanswered. The response to the very latest may still be in flight."""
