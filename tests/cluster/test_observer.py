@@ -13,8 +13,8 @@ from tests.support.paths import TEST_DATA
 OBSERVER = TEST_DATA / "observer"
 
 
-def missing_at_any_time(name):
-    events = map(json.loads, run("events", "--json", str(OBSERVER / name)).out.splitlines())
+def missing_at_any_time(name, *options):
+    events = map(json.loads, run("events", "--json", *options, str(OBSERVER / name)).out.splitlines())
     return [event["server"] for event in events if event["event"] == "server_missing"]
 
 
@@ -65,6 +65,8 @@ def test_packets_that_a_server_cannot_acknowledge_do_not_clear_it():
     assert ({absence.evidence for absence in facts.absences}, facts.leaderless) == ({"isolated"}, ())
 
 
-def test_without_a_leader_the_links_that_the_capturing_server_loses_do_not_cut_off_its_peers():
+def test_without_a_leader_the_links_that_the_capturing_server_loses_do_not_cut_off_its_peers(tmp_path):
     """Member fd77::4 has had no route to its five peers since before the capture."""
-    assert missing_at_any_time("blackhole-late.wire.pcap.xz") == ["fd77::4"]
+    members = tmp_path / "cluster.yaml"
+    members.write_text("".join(f"- Address: '[fd77::{n}]:8443'\n  ID: {n}\n  Role: {n // 4}\n" for n in range(1, 7)))
+    assert missing_at_any_time("blackhole-late.wire.pcap.xz", "--members", str(members)) == ["fd77::4"]
