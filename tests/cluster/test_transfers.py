@@ -146,4 +146,4 @@ def test_json_and_text_agree() -> None:
     assert record["refused"] == reasons
     text = "\n".join(report_text(report, Clock(), Style()))
     (row,) = text.split("\nLeadership transfers\n")[1].split("\n\n")[0].splitlines()[1:]
-    assert "failed  refused by 1, 3 (log is behind)" in row
+    assert "failed refused by 1, 3 (log is behind)" in " ".join(row.split())
