@@ -23,7 +23,7 @@ from raft_dissect.commands.referral import referred_to_leader, sees_all_it_can, 
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from raft_dissect.capture.capturing import Capturing
     from raft_dissect.capture.detection import Sources
@@ -35,8 +35,10 @@ if TYPE_CHECKING:
     from raft_dissect.report import Report
     from raft_dissect.report.names import ServerNames
     from raft_dissect.report.times import Clock
+    from raft_dissect.results.builder import ReportBuilder
     from raft_dissect.results.condition import Condition
     from raft_dissect.values import MemberList
+    from raft_dissect.values.batches import MessageBatch
 
 _EPILOG = """\
 Without FILE, -i or --process, the local server is detected. FILE is a pcap or pcapng file. IFACE is an interface
@@ -51,8 +53,9 @@ _DOUBT_SECONDS = 45.0
 """The maximum while writes look slow or fail. An idle LXD writes every 10 s, and four slow writes prove a fault."""
 _PROBING_SECONDS = 11.5
 """With `--probe`, the watch ends this long after the start of the program, which must answer within 15 s."""
+_DRAIN_SECONDS = 1.0
 _DISK_SECONDS = 5.0
-"""The part of that time for the check of a stopped server's directory. The probes follow it."""
+"""The part of the watch for the check of a stopped server's directory. The probes follow it."""
 _MAX_START_SECONDS = 5.0
 """A process that is older than this when the command begins was another program before, such as a shell."""
 _WAIT_SECONDS = 300.0
@@ -230,7 +233,7 @@ def _capture(options: argparse.Namespace) -> int:
         )
         dissection.observations.supplied_members = members  # until an inspection supplies a better list
         stop = _stop_rule(options, begun, is_idle=is_idle)
-        report = _watch(dissection, stop, options, detected)
+        report = _watch(dissection, capture, stop, options, detected)
         is_cut_short = stop.most < stop.least or _is_pending(dissection, options, detected)
         is_unexplained = not (report.clusters or any(facts.hosts for facts in report.all_clusters))
         if not options.quiet and is_unexplained and _conditions(report, options)[0].state == "unknown":
@@ -308,14 +311,17 @@ def _stop_rule(options: argparse.Namespace, begun: float, *, is_idle: bool) -> _
     return _StopRule(_MIN_SECONDS, _MAX_SECONDS, in_doubt, ("healthy", "degraded", "no_leader"))
 
 
-def _watch(dissection: Dissection, stop: _StopRule, options: argparse.Namespace, detected: Sources | None) -> Report:
+def _watch(
+    dissection: Dissection, capture: Capturing, stop: _StopRule, options: argparse.Namespace, detected: Sources | None
+) -> Report:
     """Capture until the state is conclusive or the time is up, and return the report."""
     from raft_dissect.report.health import worst
     from raft_dissect.results.builder import ReportBuilder
 
     builder = ReportBuilder()
     begun = time.monotonic()
-    for batch, tick_ns in dissection.beats(_POLL_NS):
+    batches = dissection.beats(_POLL_NS)
+    for batch, tick_ns in batches:
         builder.feed(batch)
         passed = time.monotonic() - begun
         if tick_ns is None and passed >= stop.in_doubt + _POLL_NS / 1e9:  # the analysis lags behind the capture
@@ -326,6 +332,9 @@ def _watch(dissection: Dissection, stop: _StopRule, options: argparse.Namespace,
         found = _conditions(report, options)
         has_doubts = any(condition.has_doubts for condition in found)
         if passed >= (stop.in_doubt if has_doubts else stop.most):
+            if options.probe and all(each.state == "unknown" and each.leader is None for each in found):
+                _drain(capture, batches, builder)
+                break
             return report
         is_final = not (options.seconds or options.wait or options.local or has_doubts)
         is_conclusive = worst(found) in stop.states or (
@@ -335,6 +344,16 @@ def _watch(dissection: Dissection, stop: _StopRule, options: argparse.Namespace,
             return report
         builder.forget(tick_ns - _HISTORY_NS, dissection)
     return builder.report(dissection)
+
+
+def _drain(capture: Capturing, batches: Iterator[tuple[MessageBatch, int | None]], builder: ReportBuilder) -> None:
+    """Analyze the packets that are still buffered. The end of the capture also concludes the unanswered SYNs."""
+    capture.stop()
+    deadline = time.monotonic() + _DRAIN_SECONDS
+    for batch, _ in batches:
+        builder.feed(batch)
+        if time.monotonic() > deadline:
+            return
 
 
 def _is_pending(dissection: Dissection, options: argparse.Namespace, detected: Sources | None) -> bool:
