@@ -87,9 +87,17 @@ class Observers:
         seen = episode if episode.attempts & _DIRECT else self._without_drops(episode)
         return seen and self._with_observer(seen)
 
-    def loses_packets(self, name: ServerName, peers: Collection[ServerName], first: Place, last: Place) -> bool:
-        """Whether a server's own packets to any of some peers went unanswered in a period."""
-        return any(self._failing(name, peer, (first.time_ns, last.time_ns)) for peer in peers)
+    def may_lose_packets(self, name: ServerName, peers: Collection[ServerName], first: Place, last: Place) -> bool:
+        """Whether a server's own packets to some peers went unanswered in a period, or left no trace on the wire."""
+        evidence, period = self._evidence, (first.time_ns, last.time_ns)
+        if any(self._failing(name, peer, period) for peer in peers):
+            return True
+        if not evidence.lifecycle or not evidence.raft_from(name).within(*period):
+            return False
+        # A request that is known only from a system call may never have left the host.
+        held = (found for peer in peers for route in evidence.routes(peer, name) for found in route.open)
+        is_captured = any(found.sent.last_ns >= first.time_ns and not found.is_synthesized for found in held)
+        return not is_captured and not any(evidence.at_port(peer, "accepted", name).within(*period) for peer in peers)
 
     def _without_drops(self, episode: Episode) -> Episode | None:
         period = episode.begun, episode.ended or self._evidence.end

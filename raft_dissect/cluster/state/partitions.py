@@ -29,7 +29,7 @@ def cut_off(facts: ClusterFacts, observers: Observers, evidence: Evidence) -> It
         is_ambiguous = (
             hub is not None
             and hub == facts.vantage
-            and observers.loses_packets(hub, _peers(hub, concurrent), fault.place, until)
+            and observers.may_lose_packets(hub, _peers(hub, concurrent), fault.place, until)
         )
         is_alone = hub is not None and _is_alone(hub, concurrent, evidence)
         if is_ambiguous and (is_alone or facts.acting_leader(until.time_ns) is None):
