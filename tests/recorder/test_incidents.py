@@ -60,11 +60,11 @@ def test_a_fault_gives_one_whole_private_bundle(tmp_path: Path) -> None:
 
 
 def test_a_bundle_reaches_from_a_minute_before_the_fault_to_30_s_after_it(tmp_path: Path) -> None:
-    record(outages(165, (2, 110, 125)), tmp_path)
+    record(outages(170, (2, 110, 125)), tmp_path)
     (manifest,) = manifests(tmp_path)
     assert manifest["closed_by"] == "recovery"
     assert 10 <= second(manifest, "begin") <= 50
-    assert 155 <= second(manifest, "end") <= 160
+    assert 155 <= second(manifest, "end") <= 164  # confirming the recovery takes two election timeouts
 
 
 @pytest.mark.parametrize("kind", ["server_down", "write_failed"])
