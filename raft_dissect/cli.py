@@ -104,14 +104,14 @@ def _dispatch(arguments: Sequence[str]) -> int:
     """Parse the arguments, run the command, and return its exit code."""
     argv = normalized_argv(arguments, (*_COMMANDS, "completion"))
     parser = _parser(*argv[:1])
-    if not argv:
-        parser.print_help(sys.stderr)
-        return USAGE
     try:
         options = parser.parse_args(argv)
     except SystemExit:
         sys.stdout.flush()  # the help may not have been written yet
         raise
+    if not hasattr(options, "run"):
+        parser.print_help(sys.stderr)
+        return USAGE
     if hasattr(options, "layout") and any(map(os.path.isdir, getattr(options, "files", ()))):
         from raft_dissect.commands.bundle_input import open_bundles  # imported lazily: start-up time
 
@@ -135,9 +135,7 @@ def _parser(wanted: str | None = None) -> ArgumentParser:
         "--version", action=Version, nargs=0, help="show the version and whether it is compiled, and exit"
     )
     kind: type[ArgumentParser] = CommandParser
-    commands = parser.add_subparsers(
-        prog=parser.prog, help=SUPPRESS, required=True, metavar="COMMAND", parser_class=kind
-    )
+    commands = parser.add_subparsers(prog=parser.prog, help=SUPPRESS, metavar="COMMAND", parser_class=kind)
     for name in [wanted] if wanted in _COMMANDS else _COMMANDS:
         import_module(f"raft_dissect.commands.{name}").add(commands)
     if wanted not in _COMMANDS:

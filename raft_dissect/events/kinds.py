@@ -48,9 +48,8 @@ class Kind(NamedTuple):
 
 
 def _server(fact: ServerFact) -> str:
-    if fact.id is None:
-        return "{name:server} first seen (id unknown)"
-    return "{name:server} " + ("is at {addresses}" if any(map(is_place, fact.addresses)) else "first seen")
+    is_located = fact.id is not None and any(map(is_place, fact.addresses))
+    return "{name:server} " + ("is at {addresses}" if is_located else "first seen")
 
 
 def _address_changed(fact: AddressChange) -> str:

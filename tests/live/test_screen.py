@@ -155,7 +155,7 @@ def test_history_survives_when_a_configuration_identifies_the_servers() -> None:
     async def run() -> None:
         async with shown(known, size=(120, 40)) as view:
             assert all(":9001" in line for line in view.panel("servers")[1:])
-            assert "id unknown" in view.of("events").line(0).plain
+            assert "first seen" in view.of("events").line(0).plain
             led = re.search(r"leader 3, term 2 for at least ([\d.]+) s", view.panel("cluster")[0])
             assert led
             assert float(led[1]) > 1.5
