@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.facts import Absence, AbsenceKind, ClusterFacts, ServerName
+    from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.state.health import Health
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.diagnosis.findings import Effect, Finding
@@ -138,6 +139,18 @@ def _slow_writes(findings: Sequence[Finding]) -> list[Step]:
     return [
         Step("writes are slow", f"check the disk{'s' * (len(names) > 1)} of {servers(names)}") for names in slow[:1]
     ]
+
+
+def receiving(view: HostView) -> Step | None:
+    """Describe the transfer that keeps a member from seeing heartbeats. A copied image would look the same."""
+    if view.server is None or view.transfer_from is None:
+        return None
+    sender = server(view.transfer_from)
+    return Step(
+        f"{server(view.server)} is still receiving a large transfer from {sender}, "
+        "probably the leader sending its log or a snapshot",
+        f"wait until it is complete, check the bandwidth between them, and run `health` on {sender}",
+    )
 
 
 def capture_at(facts: ClusterFacts, health: Health) -> str:

@@ -6,13 +6,19 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.facts import Leaderless
 from raft_dissect.cluster.state.health import health
-from raft_dissect.cluster.state.hosts import has_responding_quorum, voters_of
+from raft_dissect.cluster.state.hosts import (
+    has_responding_quorum,
+    lacks_address,
+    reaches_a_peer,
+    recent_returns,
+    voters_of,
+)
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
-from raft_dissect.diagnosis.next_step import capture_at, next_steps, remarks
+from raft_dissect.diagnosis.next_step import capture_at, next_steps, receiving, remarks
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.results.members import MemberState, member_states, slow_response_seconds
 from raft_dissect.util.addresses import split
@@ -79,7 +85,7 @@ class Condition(NamedTuple):
     catching_up: tuple[ServerName, ...] = ()
     """The stand-bys and spares that are still receiving their log or a snapshot. They do not degrade the cluster."""
     has_doubts: bool = False
-    """Whether the state is `unknown` because of the latest writes, so that a longer capture would decide it."""
+    """Whether the state is `unknown` because of the latest writes or a recent restart, which more time would decide."""
     remarks: tuple[str, ...] = ()
     """The faults of stand-bys and spares that a host or a probe shows, one clause for each."""
     table: tuple[MemberState, ...] = ()
@@ -211,6 +217,8 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         return _in_doubt(facts, known, found.leader.leader, doubt)
     if not steps and facts.hosts and len(found.members.voters) == 1 < len(found.members.others):
         return _without_promotions(known, found.members)
+    if not steps and (returned := recent_returns(facts)):
+        return _just_returned(known, found.leader.leader, returned)
     was_elected = any(election.candidate == leader and election.term == term for election in facts.elections)
     since = found.leader.first if was_elected or found.leader != facts.leaders[0] else None
     faults = tuple(step.fault for step in steps if step.fault)
@@ -226,11 +234,14 @@ def _is_broken_voter(facts: ClusterFacts, view: HostView, findings: Sequence[Fin
 
 def _stored_quorum(facts: ClusterFacts) -> list[Step]:
     """Warn a stopped voter of a lost quorum. That is not certain, because the roles may have changed since."""
-    return [
-        Step("too few of its last known voters respond, so quorum is probably lost", "")
-        for view in facts.hosts[:1]
-        if view.is_stopped and view.probes and not has_responding_quorum(facts, view)
-    ]
+    view = facts.hosts[0] if facts.hosts else None
+    if view is None or not (view.is_stopped and view.probes) or has_responding_quorum(facts, view):
+        return []
+    if reaches_a_peer(view):
+        return [Step("too few of its last known voters respond, so quorum is probably lost", "")]
+    if lacks_address(facts, view):  # that explains the failed probes
+        return []
+    return [Step("its host reaches no other member", "check its link and firewall, and then the others")]
 
 
 def _in_doubt(facts: ClusterFacts, known: Condition, leader: ServerName, doubt: WriteDoubt) -> Condition:
@@ -242,6 +253,12 @@ def _in_doubt(facts: ClusterFacts, known: Condition, leader: ServerName, doubt: 
         step = f"check the daemon's log on {suspect}, unless `cluster.offline_threshold` is raised"
     else:
         step = joined("; ", (_slow_disks(facts), "capture for longer"))
+    return known._replace(state="unknown", reason=reason, next_step=step, has_doubts=True)
+
+
+def _just_returned(known: Condition, leader: ServerName, returned: Sequence[ServerName]) -> Condition:
+    reason = f"{server(leader)} is leader, but {servers(returned)} just returned from an outage"
+    step = f"check the log of {servers(returned)}, unless a restart was planned; capture for longer"
     return known._replace(state="unknown", reason=reason, next_step=step, has_doubts=True)
 
 
@@ -270,6 +287,8 @@ def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], ste
     if steps and steps[0].is_direct:
         return steps[0].fault, steps[0].action
     for view in facts.hosts:
+        if (step := receiving(view)) is not None:
+            return step.fault, step.action
         if view.server is not None and view.is_spare:
             return (
                 f"{server(view.server)} is a running spare, which receives no Raft traffic",

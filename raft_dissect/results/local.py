@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS
+from raft_dissect.diagnosis.next_step import receiving
 from raft_dissect.diagnosis.words import server
 from raft_dissect.results.condition import Condition, rendered
 from raft_dissect.results.members import slow_store_seconds
@@ -51,6 +52,11 @@ def _judged(facts: ClusterFacts, view: HostView, cluster: Condition) -> Conditio
         if name in finding.servers and (KINDS[finding.kind].is_direct or KINDS[finding.kind].subject in _OWN_SUBJECTS)
         if name == finding.servers[0] or KINDS[finding.kind].subject != "catch_up"
     ]
+    transfer = receiving(view) if cluster.leader is None and cluster.state == "unknown" and not steps else None
+    if transfer is not None:
+        return cluster._replace(
+            state="degraded", reason=None, next_step=transfer.action, local=name, statement=transfer.fault
+        )
     state, what = _state(facts, view, cluster)
     if state == "healthy" and steps:
         state = "degraded"

@@ -11,10 +11,13 @@ from raft_dissect.commands.referral import with_wait_hint
 from raft_dissect.results.condition import conditions
 from raft_dissect.values import Member, Place, ProcessEvent, TimePassed
 from raft_dissect.values.host import HostFacts, Probe, ServerProcess
+from tests.support.build.absences import refused, without_server_2
 from tests.support.build.heartbeats import beat, heartbeats
 from tests.support.build.packets import START, Address, Connection
 from tests.support.build.packets import capture as capture_of
 from tests.support.build.scripts import Script, address
+from tests.support.build.tcp_fields import sent_at
+from tests.support.build.transformations import by_time, numbered
 from tests.support.drive.command import run, run_on_terminal
 
 SECOND = 1_000_000_000
@@ -112,6 +115,26 @@ def test_a_voter_that_refuses_probes_but_responds_to_its_leader_is_not_down(capt
     assert "is running, but refuses new connections" in record["next_step"]
 
 
+def _restarted(seconds, stop=1000):
+    """The traffic at the leader. Server 2 stops at `stop` ms, refuses one connection, and is back after a second."""
+    script = without_server_2(beat(Script(), 0, stop, 2, 3).at(stop).kill(2), stop, stop + 1000)
+    beat(script, stop + 1000, seconds * 1000, 2, 3)
+    return numbered(by_time([*script.packets(), *sent_at(*refused(stop + 500))]))
+
+
+@pytest.mark.parametrize("stop", [0, 1000], ids=["down at the start", "restarted"])
+def test_a_voter_that_has_just_returned_rules_out_healthy_until_it_has_stayed(capture, stop):
+    file = capture(host(1, probes={}), _restarted(5, stop), seconds=5)
+    done = run("health", file)
+    assert (done.code, "server node2 just returned" in done.out) == (12, True)
+    assert run("health", "--local", file).code == 0
+    assert run("health", capture(host(1, probes={}), _restarted(13, stop), seconds=13)).code == 0
+
+
+def test_a_stand_by_that_has_just_returned_leaves_the_cluster_healthy(capture):
+    assert run("health", capture(host(1, ("voter", "standby", "voter")), _restarted(5), seconds=5)).code == 0
+
+
 def test_a_follower_does_not_count_a_spare_that_refuses_probes_as_responding(capture):
     line = run("health", capture(host(2, (*THREE, "spare"), {4: "refused"}), FOLLOWING)).out
     assert "server node4 refuses connections" in line
@@ -182,6 +205,19 @@ def test_a_member_that_reaches_no_quorum_says_so_and_starts_with_the_missing_hos
 
 
 @pytest.mark.parametrize(
+    ("outcome", "has_address", "ending"),
+    [
+        ("refused", True, "so quorum is probably lost"),
+        ("timeout", True, "its host reaches no other member: check its link and firewall, and then the others"),
+        ("unreachable", False, "server node3 is not running: check its log, and start it"),
+    ],
+)
+def test_a_stopped_member_doubts_the_quorum_only_if_its_own_network_works(capture, outcome, has_address, ending):
+    facts = host(3, probes={1: outcome, 2: "timeout", 3: "refused"}, process=None, has_address=has_address)
+    assert run("health", capture(facts)).out.endswith(f"{ending}\n")
+
+
+@pytest.mark.parametrize(
     ("facts", "state"),
     [
         (host(2, probes={2: "refused"}, process=None), "degraded"),
@@ -249,6 +285,28 @@ def test_an_lxd_voter_whose_connections_are_all_closed_was_probably_removed(capt
         frames += [*link.opening(), link.data(0, b"request"), link.reply(0, b"denied", received=7), link.fin(7)]
     file = capture(_probed(3, api_status=(200, 200, 0)), capture_of(frames, step_ns=SECOND // 6))
     assert ("was probably removed" in run("health", file).out) == is_removed
+
+
+def _transfer(source, seconds):
+    """TLS records of 16 KiB that fill a slow link to server 4, which sends nothing."""
+    link = Connection(Address(source, 40000), Address("10.0.0.4", 9001))
+    records = (b"\x17\x03\x03\x40\x00" + bytes(1 << 14)) * seconds
+    return capture_of(link.segments(records), step_ns=SECOND * 1448 // (1 << 14))
+
+
+def test_a_member_that_receives_its_log_names_the_sender(capture):
+    file = capture(host(4, (*THREE, "standby"), {}), _transfer("10.0.0.1", 10))
+    for options, code in (((), 12), (("--local",), 10)):
+        done = run("health", *options, file)
+        assert done.code == code
+        assert "server node4 is still receiving a large transfer from server node1, probably the leader" in done.out
+
+
+@pytest.mark.parametrize(
+    ("role", "source", "seconds"), [("standby", "10.0.0.77", 10), ("standby", "10.0.0.1", 5), ("spare", "10.0.0.1", 10)]
+)
+def test_a_transfer_from_a_stranger_in_the_past_or_to_a_spare_shows_no_leader(capture, role, source, seconds):
+    assert "transfer" not in run("health", capture(host(4, (*THREE, role), {}), _transfer(source, seconds))).out
 
 
 def test_a_member_whose_name_has_a_new_address_names_the_old_one(capture):

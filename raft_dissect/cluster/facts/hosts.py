@@ -38,6 +38,8 @@ class HostView(NamedTuple):
     place: Place
     probes: tuple[tuple[ServerName, Probe], ...]
     attempts: Attempts = Attempts()
+    transfer_from: ServerName | None = None
+    """The peer whose long message to the local voter or stand-by is still in transit. Heartbeats queue behind it."""
 
     @property
     def is_stopped(self) -> bool:

@@ -37,6 +37,8 @@ _ATTEMPTS = ("unanswered", "unacknowledged", "rejected", "refused", "unresolved"
 _RECENT_NS = 15 * SECOND_NS
 """An abandoned connection attempt is reported several seconds late."""
 _SHORT_NS = 3 * SECOND_NS
+_STABLE_NS = 10 * SECOND_NS
+"""How long a voter must stay up after an outage before the cluster is healthy again."""
 _TURNED_AWAY = 6
 """So many short connections are more than API requests explain. A rejected server reconnects about once a second."""
 
@@ -70,7 +72,9 @@ def with_hosts(
     def completed(facts: ClusterFacts) -> ClusterFacts:
         views = [_view(inspection, facts.listed) for inspection in current]
         if len(views) == 1:  # merged captures also have packets that never arrived at this host
-            views = [views[0]._replace(attempts=_attempts(views[0], facts.listed, observations, unreached, end_ns))]
+            attempts = _attempts(views[0], facts.listed, observations, unreached, end_ns)
+            sender = _transfer_from(views[0], facts.listed, observations, end_ns)
+            views = [views[0]._replace(attempts=attempts, transfer_from=sender)]
         return _completed(facts, tuple(views))
 
     if any(matches):
@@ -142,6 +146,21 @@ def has_leader(facts: ClusterFacts, view: HostView) -> bool:
     )
 
 
+def recent_returns(facts: ClusterFacts) -> list[ServerName]:
+    """Return the listed voters that were down too recently to rule out a restart loop. Requires an inspection."""
+    if not facts.hosts or facts.end is None:
+        return []
+    returns = [(found.ended, found.server) for found in facts.absences if found.kind == "down" and found.ended]
+    ports = {(name, split(member.address)[1]) for name, member in facts.listed}
+    refusals = (found for found in facts.unreached if found.kind == "refused")  # a single one is no absence yet
+    returns += [
+        (found.last, found.receiver) for found in refusals if (found.receiver, split(found.address)[1]) in ports
+    ]
+    returns += [(place, server.name) for server in facts.servers for place in server.restarts]
+    recent = {name for place, name in returns if facts.end.time_ns - place.time_ns < _STABLE_NS}
+    return [name for name in voters_of(facts) if name in recent]
+
+
 def lacks_address(facts: ClusterFacts, view: HostView) -> bool:
     """Whether a server's address is missing from its host, and nothing suggests that it is translated."""
     host, process = view.facts, view.facts.process
@@ -154,6 +173,11 @@ def has_responding_quorum(facts: ClusterFacts, view: HostView) -> bool:
     voters = voters_of(facts)
     valid = {name for name, probe in view.probes if not (view.is_expired(probe) or view.is_premature(probe))}
     return sum(view.responds(name) for name in valid & {*voters} - {view.server}) >= majority(len(voters))
+
+
+def reaches_a_peer(view: HostView) -> bool:
+    """Whether another host has answered a probe, if only with a refusal. Otherwise this host may be cut off."""
+    return any(probe.outcome in ("responded", *_PROBED) for name, probe in view.probes if name != view.server)
 
 
 def is_uncontacted(facts: ClusterFacts, view: HostView) -> bool:
@@ -190,6 +214,10 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer]) -> HostView:
     return HostView(own, facts, inspection.first, inspection.place, probes)
 
 
+def _peers(view: HostView, listed: Sequence[ListedServer]) -> dict[str, ServerName]:
+    return {canonical(host): name for name, member in listed if name != view.server for host in member.hosts}
+
+
 def _attempts(
     view: HostView,
     listed: Sequence[ListedServer],
@@ -201,7 +229,7 @@ def _attempts(
     if own is None:
         return Attempts()
     here, port = {*map(canonical, own.hosts)}, split(own.address)[1]
-    peers = {canonical(host): name for name, member in listed if name != view.server for host in member.hosts}
+    peers = _peers(view, listed)
     tried = [
         (peers[str(failure.sender)], split(failure.address)[0], failure.kind)
         for failure in unreached
@@ -221,6 +249,25 @@ def _attempts(
         other_host=next((host for _, host, _ in tried if host not in here and host not in peers), None),
         is_turned_away=is_brief and closed >= _TURNED_AWAY and own.role == "voter" and is_served,
     )
+
+
+def _transfer_from(
+    view: HostView, listed: Sequence[ListedServer], observations: Observations, end_ns: int
+) -> ServerName | None:
+    """Return the peer that has been saturating a connection to the local server, which sends no response on it."""
+    own, peers = view.facts.own, _peers(view, listed)
+    if own is None or view.is_spare or view.is_stopped:
+        return None
+    addresses = {(canonical(host), split(own.address)[1]) for host in own.hosts}
+    senders = (
+        peers[client]
+        for client, address, route in observations.all_routes()
+        if client in peers and split(address) in addresses
+        for connection in route.open
+        if connection.end is None and (run := connection.saturation) is not None
+        if end_ns - run.last_ns < _SHORT_NS <= run.last_ns - max(run.first.time_ns, connection.served.last_ns)
+    )
+    return next(senders, None)
 
 
 def _rosters(facts: ClusterFacts, place: Place) -> tuple[Roster, ...]:
