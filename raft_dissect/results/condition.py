@@ -10,7 +10,6 @@ from raft_dissect.cluster.state.hosts import (
     has_responding_quorum,
     lacks_address,
     reaches_a_peer,
-    recent_returns,
     voters_of,
 )
 from raft_dissect.cluster.state.leaderless import settled
@@ -217,8 +216,8 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         return _in_doubt(facts, known, found.leader.leader, doubt)
     if not steps and facts.hosts and len(found.members.voters) == 1 < len(found.members.others):
         return _without_promotions(known, found.members)
-    if not steps and (returned := recent_returns(facts)):
-        return _just_returned(known, found.leader.leader, returned)
+    if not steps and facts.hosts and facts.hosts[0].unstable:
+        return _not_yet_stable(known, found.leader.leader, facts.hosts[0].unstable)
     was_elected = any(election.candidate == leader and election.term == term for election in facts.elections)
     since = found.leader.first if was_elected or found.leader != facts.leaders[0] else None
     faults = tuple(step.fault for step in steps if step.fault)
@@ -256,9 +255,9 @@ def _in_doubt(facts: ClusterFacts, known: Condition, leader: ServerName, doubt: 
     return known._replace(state="unknown", reason=reason, next_step=step, has_doubts=True)
 
 
-def _just_returned(known: Condition, leader: ServerName, returned: Sequence[ServerName]) -> Condition:
-    reason = f"{server(leader)} is leader, but {servers(returned)} just returned from an outage"
-    step = f"check the log of {servers(returned)}, unless a restart was planned; capture for longer"
+def _not_yet_stable(known: Condition, leader: ServerName, unstable: Sequence[ServerName]) -> Condition:
+    reason = f"{server(leader)} is leader, but {servers(unstable)} restarted or disconnected moments ago"
+    step = f"check the log of {servers(unstable)}, unless a restart was planned; capture for longer"
     return known._replace(state="unknown", reason=reason, next_step=step, has_doubts=True)
 
 

@@ -126,9 +126,17 @@ def _restarted(seconds, stop=1000):
 def test_a_voter_that_has_just_returned_rules_out_healthy_until_it_has_stayed(capture, stop):
     file = capture(host(1, probes={}), _restarted(5, stop), seconds=5)
     done = run("health", file)
-    assert (done.code, "server node2 just returned" in done.out) == (12, True)
+    assert (done.code, "server node2 restarted or disconnected" in done.out) == (12, True)
     assert run("health", "--local", file).code == 0
     assert run("health", capture(host(1, probes={}), _restarted(13, stop), seconds=13)).code == 0
+
+
+def test_a_voter_that_has_just_closed_its_connection_rules_out_healthy(capture):
+    """It is too early for an absence, and the voter's last response is still recent."""
+    script = beat(Script(), 0, 4000, 2, 3).at(4000).kill(2)
+    line = run("health", capture(host(1), script.packets(), seconds=4.1)).out
+    assert line.startswith("unknown: ")
+    assert "but server node2 restarted or disconnected" in line
 
 
 def test_a_stand_by_that_has_just_returned_leaves_the_cluster_healthy(capture):

@@ -40,6 +40,8 @@ class HostView(NamedTuple):
     attempts: Attempts = Attempts()
     transfer_from: ServerName | None = None
     """The peer whose long message to the local voter or stand-by is still in transit. Heartbeats queue behind it."""
+    unstable: tuple[ServerName, ...] = ()
+    """The voters that were down, refused a connection or closed one to the leader in the last few seconds."""
 
     @property
     def is_stopped(self) -> bool:

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
     from raft_dissect.cluster.facts import AbsenceKind, ServerName, Unreached
+    from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.servers.directory import Directory
     from raft_dissect.observed.observations import Observations
     from raft_dissect.values import Member
@@ -146,19 +147,24 @@ def has_leader(facts: ClusterFacts, view: HostView) -> bool:
     )
 
 
-def recent_returns(facts: ClusterFacts) -> list[ServerName]:
-    """Return the listed voters that were down too recently to rule out a restart loop. Requires an inspection."""
-    if not facts.hosts or facts.end is None:
-        return []
-    returns = [(found.ended, found.server) for found in facts.absences if found.kind == "down" and found.ended]
+def with_unstable(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
+    """Add the voters that may be in a restart loop. One refusal or closed connection is too little for an absence."""
+    if (leadership := health(facts).leader) is None:
+        return facts
+    leader, since_ns = leadership.leader, evidence.end.time_ns - _STABLE_NS
     ports = {(name, split(member.address)[1]) for name, member in facts.listed}
-    refusals = (found for found in facts.unreached if found.kind == "refused")  # a single one is no absence yet
-    returns += [
-        (found.last, found.receiver) for found in refusals if (found.receiver, split(found.address)[1]) in ports
+    refusals = (found for found in facts.unreached if found.kind == "refused")
+    signs = [(found.ended, found.server) for found in facts.absences if found.kind == "down" and found.ended]
+    signs += [(found.last, found.receiver) for found in refusals if (found.receiver, split(found.address)[1]) in ports]
+    signs += [
+        (end.place, link.receiver if link.sender == leader else link.sender)
+        for link in evidence.links(leader)
+        for end in link.connections.ended(since_ns)
+        if end.by_client != (link.sender == leader)
     ]
-    returns += [(place, server.name) for server in facts.servers for place in server.restarts]
-    recent = {name for place, name in returns if facts.end.time_ns - place.time_ns < _STABLE_NS}
-    return [name for name in voters_of(facts) if name in recent]
+    recent = {name for place, name in signs if place.time_ns > since_ns}
+    unstable = tuple(name for name in voters_of(facts) if name in recent)
+    return facts._replace(hosts=tuple(view._replace(unstable=unstable) for view in facts.hosts))
 
 
 def lacks_address(facts: ClusterFacts, view: HostView) -> bool:
