@@ -35,7 +35,8 @@ def begun_midway(facts: ClusterFacts) -> Iterator[Finding]:
     midway = [known for known in seen if known.known_by != "handshake"]
     if not midway or facts.estimated:
         return
-    unknown = [known.name for known in midway if known.known_by is None]
+    listed = {name for name, member in facts.listed if member.id}
+    unknown = [known.name for known in midway if known.known_by is None and known.name not in listed]
     names = tuple(known.name for known in midway)
     shown = f"{servers(unknown or names)} {'is' if len(unknown or names) == 1 else 'are'}"
     text = f"{shown} shown by address instead of id" if unknown else f"{shown} identified by inference"

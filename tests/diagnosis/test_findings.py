@@ -30,12 +30,13 @@ from raft_dissect.cluster.facts import (
     Truncation,
     Unreached,
 )
+from raft_dissect.cluster.facts.hosts import ListedServer
 from raft_dissect.diagnosis import Finding
 from raft_dissect.diagnosis import diagnose as diagnose_all
 from raft_dissect.diagnosis.causes import nest_effects
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.util.percentiles import Spread
-from raft_dissect.values import CaptureProblem, Place
+from raft_dissect.values import CaptureProblem, Member, Place
 from raft_dissect.wire import table
 from tests.support.build.absences import facts as with_packets
 from tests.support.build.absences import refused, without_server_2
@@ -471,6 +472,8 @@ def test_servers_whose_handshakes_are_not_in_the_capture_are_named() -> None:
     assert text == "The capture started mid-connection, so server 2 is identified by inference."
     text = only(facts._replace(servers=(known, inferred, unknown))).text
     assert text == "The capture started mid-connection, so server 10.0.0.3 is shown by address instead of id."
+    listed = (ListedServer("10.0.0.3", Member(3, "10.0.0.3:9001", "voter")),)
+    assert "instead of id" not in only(facts._replace(servers=(known, unknown), listed=listed)).text
 
 
 def test_responses_missing_from_the_capture_are_reported() -> None:
