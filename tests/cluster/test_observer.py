@@ -25,10 +25,17 @@ def missing_at_any_time(name, *options):
         "virtual-address.inside.pcapng.xz",
         "virtual-address-lxd.inside.pcapng.xz",
         "duplicate-address.wire.pcap.xz",
+        "duplicate-address.process.pcapng.xz",
     ],
 )
 def test_a_server_that_lost_its_address_never_reports_a_peer_as_missing(name):
     assert not {"fd77::7", "10.77.0.1", "10.77.0.2", "10.77.0.3"} & set(missing_at_any_time(name))
+
+
+def test_requests_from_an_unknown_address_do_not_make_their_receiver_unresponsive():
+    """Member 10.77.0.1 now sends from 10.77.0.101. Its healthy peers respond to the old address."""
+    report = analyze(OBSERVER / "address-changed.wire.pcap.xz")
+    assert [finding.kind for finding in report.root_causes] == ["unresolved_address"]
 
 
 def test_a_follower_is_not_cut_off_while_a_leader_with_slow_timers_has_yet_to_step_down():

@@ -193,7 +193,8 @@ class Observers:
         first_ns, last_ns = tested
         period = first_ns - thresholds.RETRY_NS, last_ns
         outages = self._failing(peer, observer, period)
-        if "raft unanswered" not in episode.attempts:  # otherwise only the direction of the responses matters
+        # For Raft, only the direction of the responses matters. A failed system call does not show which one failed.
+        if "raft unanswered" not in episode.attempts or not self._evidence.sees_tcp:
             outages += [outage for outage in self._failing(observer, peer, period) if not _drew_an_error(outage)]
         for outage in sorted(outages, key=lambda outage: outage.first):
             if signs.within(first_ns, min(outage.first.time_ns - 1, last_ns)):

@@ -313,6 +313,8 @@ class _Server:
         evidence, end_ns = self._evidence, self._end.time_ns
         if self._facts.one_way or any(map(self._shares_host, self._facts.servers)):
             return False
+        if self._facts.server(sender) is None:
+            return False  # the response goes to the sender's advertised address, which is unknown
         was_sending = evidence.raft_from(self._name, sender).last_until(end_ns) is not None
         if not was_sending and any(link.sender != self._name for link in evidence.unattributed(sender)):
             return False
