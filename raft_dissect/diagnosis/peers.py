@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.cluster.leadership.timeouts import MAX_HEARTBEATS
 from raft_dissect.cluster.state.health import health
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.missing import STATES, seconds_of
@@ -98,7 +99,7 @@ def past_silences(facts: ClusterFacts) -> Iterator[Finding]:
         ends = [absence.ended for absence in facts.absences if absence.overlaps(gap.first, gap.last)]
         faults = (fault for fault in facts.link_faults if fault.place <= gap.last)
         ends += [fault.ended for fault in faults if fault.ended is None or fault.ended >= gap.first]
-        if not ends and before and after and _is_outage(facts, gap):
+        if not ends and before and after and _is_outage(facts, gap, is_replaced=before.leader != after.leader):
             yield _silent_leader(gap, before.leader, after.leader)
         elif after is not None or _lost_at(facts, _NOW) is None:
             moments = {min(end or gap.last, gap.last) for end in ends if end or after}
@@ -119,10 +120,13 @@ def _worst_loss(facts: ClusterFacts, gap: LeaderUnknown, moments: Sequence[Place
         yield _lost_peers(facts, lost, summary, moment)
 
 
-def _is_outage(facts: ClusterFacts, gap: LeaderUnknown) -> bool:
+def _is_outage(facts: ClusterFacts, gap: LeaderUnknown, *, is_replaced: bool) -> bool:
     """Whether heartbeats paused for an election timeout. A much longer pause means that the observer was a spare."""
-    length_ns = gap.last.time_ns - gap.first.time_ns
-    return gap.first.file == gap.last.file and facts.timing.hung_ns <= length_ns <= facts.timing.election_ns
+    length_ns, timing = gap.last.time_ns - gap.first.time_ns, facts.timing
+    # With a short election timeout, a short stall costs the leadership.
+    timeout_ns = max(timing.pause_ns, MAX_HEARTBEATS * timing.heartbeat_ns)
+    least_ns = min(timing.hung_ns, timeout_ns) if is_replaced else timing.hung_ns
+    return gap.first.file == gap.last.file and least_ns <= length_ns <= timing.election_ns
 
 
 def _unanswered(facts: ClusterFacts, missing: Sequence[Absence]) -> Finding:

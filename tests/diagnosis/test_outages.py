@@ -93,6 +93,24 @@ def test_a_follower_reports_a_pause_in_the_heartbeats(tmp_path, pause, kinds):
     assert [kind for kind, _ in alarms("--members", members, file)] == kinds
 
 
+def taken_over(path, *, interval, pause, until, attempts=()):
+    """Write a capture at server 2, whose leader is server 1 for 6 s, and server 3 after a pause."""
+    script = Script()
+    for time in range(0, 6001, interval):
+        script.at(time).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
+    if attempts:
+        script.at(6100).kill(1)
+    for time in range(6000 + pause, until, interval):
+        script.at(time).append(3, 2, 3, (1, 1)).result(2, 3, 3, 1)
+    return written(path, script, *attempts)
+
+
+@pytest.mark.parametrize(("pause", "kinds"), [(200, []), (2000, ["leader_silent"])])
+def test_with_fast_timers_a_short_stall_that_costs_the_leadership_is_reported(tmp_path, pause, kinds):
+    file = taken_over(tmp_path / "fast.pcap", interval=75, pause=pause, until=12_000)
+    assert [kind for kind, _ in alarms(file)] == kinds
+
+
 def test_a_leader_that_kept_sending_entries_is_not_called_silent():
     """go-dqlite with a latency setting of 700 ms: tshark shows no pause of more than 1.9 s from the leader."""
     events = run("events", "--json", str(TEST_DATA / "reported" / "slow-timers-under-load.wire.pcap.xz")).records
