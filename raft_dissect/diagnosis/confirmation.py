@@ -23,9 +23,9 @@ def absence_ns(absence: Absence, facts: ClusterFacts) -> int:
     Linux retransmits after 0.2, 0.6, 1.4 and 3 seconds, and only the last attempt shows whether the other host is up.
     """
     following_ns = facts.timing.following_ns
-    # A refusal for a server that was never seen alive may come from another host, as a MAC address will soon show.
-    is_down = absence.kind == "down" and facts.last_seen(absence.server) is not None
-    if is_down or is_hang_of_replaced_leader(absence, facts):
+    if _may_run_elsewhere(absence, facts):
+        return facts.timing.reconnect_ns
+    if absence.kind == "down" or is_hang_of_replaced_leader(absence, facts):
         return following_ns
     if absence.kind == "gone" and absence.ended is None:
         return facts.timing.campaign_ns  # a server behind a firewall looks unreachable until it requests votes
@@ -53,9 +53,17 @@ def finding_ns(finding: Finding, facts: ClusterFacts) -> int:
     least_ns = max(round(KINDS[finding.kind].hold_seconds * SECOND_NS), facts.timing.hung_ns)
     if finding.kind == "server_gone":
         return facts.timing.campaign_ns - thresholds.GONE_NS  # as for its absence, which is that old at first
+    own = (absence for absence in facts.absences if absence.server in finding.servers)
+    if finding.kind in ("server_down", "peers_down") and any(_may_run_elsewhere(absence, facts) for absence in own):
+        return facts.timing.reconnect_ns - thresholds.JUST_NOW_NS  # as for its absence
     if finding.kind == "partition" and not _blocks_new_connections(finding, facts):
         return facts.timing.reconnect_ns  # until then, a firewall that has lost its state looks the same
     return least_ns
+
+
+def _may_run_elsewhere(absence: Absence, facts: ClusterFacts) -> bool:
+    """Whether a refusing server was never seen alive. If another host has its address, it will soon request votes."""
+    return absence.kind == "down" and facts.last_seen(absence.server) is None
 
 
 def _blocks_new_connections(finding: Finding, facts: ClusterFacts) -> bool:

@@ -104,3 +104,10 @@ def test_a_host_that_still_sends_from_a_removed_ipv6_address_has_no_firewall():
     capture = TEST_DATA / "reported" / "removed-address-ipv6.wire.pcap.xz"
     assert "is now at fd77::103" in findings(capture)["server_moved"]["text"]
     assert "firewall drops" not in run("events", str(capture)).out
+
+
+def test_a_candidate_whose_connections_are_all_reset_between_two_rounds_is_not_called_down():
+    """A clone has the address of LXD member 10.77.0.5, and resets its connections 3 s after a vote request."""
+    found = findings(TEST_DATA / "reported" / "cloned-address.inside.pcapng.xz")
+    assert "server_down" not in found
+    assert "does not respond at its address" in found["server_unresponsive"]["text"]

@@ -69,10 +69,10 @@ def test_a_leader_that_refuses_votes_because_it_leads_is_not_reported_as_lost():
 
 
 def test_a_finding_that_began_before_any_raft_traffic_ends_when_the_cluster_works(tmp_path):
-    """Server 1 starts alone, and its peers refuse its connections for 10 s."""
-    attempts = [attempt for peer in (2, 3) for attempt in refused(*range(0, 10_000, 1000), by=peer)]
+    """Server 1 starts alone, and its peers refuse its connections for 15 s."""
+    attempts = [attempt for peer in (2, 3) for attempt in refused(*range(0, 15_000, 1000), by=peer)]
     path = tmp_path / "late-peers.pcap"
-    path.write_bytes(pcap(*by_time([*beat(Script(), 10_000, 20_000, 2, 3).packets(), *sent_at(*attempts)])))
+    path.write_bytes(pcap(*by_time([*beat(Script(), 15_000, 25_000, 2, 3).packets(), *sent_at(*attempts)])))
     events = map(json.loads, run("events", "--json", "--port", "9001", str(path)).lines)
     assert [event["event"] for event in events if event.get("kind") == "peers_down"] == [
         "finding_begun",

@@ -51,9 +51,9 @@ def test_a_down_server_and_its_return_are_emitted() -> None:
 def test_a_server_is_not_back_when_a_new_member_takes_its_address(midway: bool) -> None:
     """Server 2 is down either from the start of the capture, so that its id is unknown, or from 1 s on."""
     script = Script(handshakes=False) if midway else beat(Script(), 0, 1000, 2, 3).at(1000).kill(2)
-    script = replaced(without_server_2(script, 0 if midway else 1000, 9000), 4)
+    script = replaced(without_server_2(script, 0 if midway else 1000, 13_000), 4, 13_000)
     expected = ("10.0.0.2", 1500) if midway else (2, 1000)
-    found = emitted(script, *refused(*range(1500, 9000, 500)))
+    found = emitted(script, *refused(*range(1500, 13_000, 500)))
     assert found == [("server_missing", (expected[0], "down"), expected[1])]
 
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import Rebinding
 from raft_dissect.cluster.servers.directory import hosts_of
-from raft_dissect.cluster.state.moves import moves
+from raft_dissect.cluster.state.moves import moves, possible_moves
 from raft_dissect.util.addresses import is_literal, split
 
 if TYPE_CHECKING:
@@ -42,6 +42,10 @@ def rebindings(facts: ClusterFacts, evidence: Evidence) -> tuple[Rebinding, ...]
     for server, lost in moves(facts):
         address = _Address(lost.receiver, split(lost.address)[0], facts, evidence)
         found.append(address.moved(server.name, lost))
+    left = {rebinding.host for rebinding in found if rebinding is not None and not rebinding.is_over}
+    for lost in possible_moves(facts):
+        if (host := split(lost.address)[0]) not in left:
+            found.append(_Address(lost.receiver, host, facts, evidence).doubted(lost))
     return tuple(filter(None, found))
 
 
@@ -192,7 +196,8 @@ class _Address:
         period = self._period(first, back)._replace(successor=new and evidence.directory.on(new), new_host=new)
         if new not in siblings or not inbound or back is not None:
             return period
-        latest, before_ns = (unresolved or inbound)[-1], first.time_ns - thresholds.TOGETHER_NS
+        latest = max(unresolved or inbound, key=lambda failure: failure.last)
+        before_ns = first.time_ns - thresholds.TOGETHER_NS
         was_used = [evidence.packets_from(host).last_until(before_ns) is not None for host in (self._host, new)]
         is_current = latest.last.time_ns >= evidence.end.time_ns - thresholds.RECENT_NS
         return period._replace(
@@ -263,6 +268,11 @@ class _Address:
         first = min(failure.place for failure in (lost, *early))
         last = max((failure.last for failure in early), default=first) if lost.elsewhere else None
         return self._period(first, last)._replace(basis="raft", is_proven=True, successor=successor, lost=lost)
+
+    def doubted(self, lost: Unreached) -> Rebinding | None:
+        """Return the period in which the host that refuses connections may not be the server's."""
+        back = self._working_from(lost.last.time_ns)
+        return None if self._has_exited(lost.last.time_ns) else self._period(lost.place, back)
 
     def _is_tried(self, failure: Unreached) -> bool:
         return failure.receiver == self._name and split(failure.address)[0] == self._host

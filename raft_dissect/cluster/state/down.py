@@ -134,6 +134,9 @@ class _Server:
             for end in link.connections.ended(since_ns, until_ns)
             if end.by_client == (link.sender == self._name) and since_ns <= end.place.time_ns <= until_ns
         ]
+        rounds = (election.place for election in self._facts.elections if election.candidate == self._name)
+        if any(since_ns <= place.time_ns <= last.time_ns for place in rounds):
+            wait_ns = self._timing.campaign_ns  # a candidate is silent between its rounds
         is_sudden = any(is_inbound and end.place.time_ns <= last.time_ns + wait_ns for end, is_inbound in own)
         return is_sudden and all(end.is_reset for end, _ in own)
 

@@ -31,6 +31,26 @@ def moves(facts: ClusterFacts) -> Iterator[tuple[ServerFact, Unreached]]:
                 yield server, lost
 
 
+def possible_moves(facts: ClusterFacts) -> Iterator[Unreached]:
+    """Yield the refused connections that may be meant for a running server on another host.
+
+    Raft responds to a vote request at the candidate's configured address, wherever the request came from. This proves
+    no move: the candidate may have two addresses, or the refused connections may be for another member.
+    """
+    for lost in (failure for failure in facts.unreached if failure.kind == "refused" and failure.times > 1):
+        during = range(lost.place.time_ns - JUST_NOW_NS, lost.last.time_ns)
+        senders = {path.sender for path in facts.paths if path.receiver == lost.sender}
+        suspects = {
+            server.name
+            for server in facts.servers
+            if server.name in senders
+            and server.host not in (None, split(lost.address)[0])
+            and (server.name == lost.receiver or not (facts.last_seen(lost.receiver) or _is_addressed(facts, server)))
+        }
+        if suspects and any(asked.candidate in suspects and asked.place.time_ns in during for asked in facts.elections):
+            yield lost
+
+
 def reachable_addresses(server: ServerFact) -> list[str]:
     """Return the addresses of a server that another host can connect to, oldest first."""
     return [address for address in server.addresses if is_place(address)]
@@ -39,6 +59,12 @@ def reachable_addresses(server: ServerFact) -> list[str]:
 def is_tried(address: str, lost: Unreached) -> bool:
     """Whether failed attempts were directed at a listening address. An ARP request names only the host."""
     return lost.address in (address, split(address)[0])
+
+
+def _is_addressed(facts: ClusterFacts, server: ServerFact) -> bool:
+    """Whether a member sends to a server or tries to, which shows that the cluster knows its address."""
+    is_reached = any(path.receiver == server.name for path in facts.paths)
+    return is_reached or any(failure.receiver == server.name for failure in facts.unreached)
 
 
 def _sought(facts: ClusterFacts) -> Iterator[Unreached]:
@@ -68,7 +94,7 @@ def _campaigns_elsewhere(facts: ClusterFacts, server: ServerFact, lost: Unreache
     during = range(lost.place.time_ns + JUST_NOW_NS, lost.last.time_ns)
     asks = (election.place.time_ns for election in facts.elections if election.candidate == server.name)
     is_its_address = any(is_tried(address, lost) for address in server.addresses[-1:])
-    is_untried = lost.kind == "unresolved" and all(path.receiver != server.name for path in facts.paths)
+    is_untried = lost.kind == "unresolved" and not _is_addressed(facts, server)
     return (is_its_address or (is_untried and facts.server(lost.receiver) is None)) and any(
         time_ns in during for time_ns in asks
     )

@@ -69,14 +69,14 @@ def without_server_2(script: Script, first: int, last: int) -> Script:
     return script
 
 
-def replaced(script: Script, id_: int) -> Script:
-    """Server 2 is removed at 9 s; a server starts at its address and is made a member."""
+def replaced(script: Script, id_: int, at_ms: int = 9000) -> Script:
+    """Server 2 is removed at `at_ms`; a server starts at its address and is made a member."""
     first, second = change(2, {1: VOTER, 3: VOTER}), change(2, {1: VOTER, 3: VOTER, id_: SPARE}, {id_: address(2)})
-    script.at(9000).append(1, 3, 2, (1, 1), first).result(3, 1, 2, 2)
+    script.at(at_ms).append(1, 3, 2, (1, 1), first).result(3, 1, 2, 2)
     script.listen(id_, 2).with_handshakes()
     for follower in (3, id_):
         script.append(1, follower, 2, (2, 2), second).result(follower, 1, 2, 3)
-    for time in range(9100, 12_000, 100):
+    for time in range(at_ms + 100, at_ms + 3000, 100):
         for follower in (3, id_):
             script.at(time).append(1, follower, 2, (2, 3)).result(follower, 1, 2, 3)
     return script
