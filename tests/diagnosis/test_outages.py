@@ -111,6 +111,14 @@ def test_with_fast_timers_a_short_stall_that_costs_the_leadership_is_reported(tm
     assert [kind for kind, _ in alarms(file)] == kinds
 
 
+@pytest.mark.parametrize(("tried_until", "is_down"), [(9000, False), (40_000, True)])
+def test_a_server_counts_as_down_only_while_it_is_still_tried(tmp_path, tried_until, is_down):
+    attempts = refusals(6200, tried_until, by=[1], to=2)
+    file = taken_over(tmp_path / "follower.pcap", interval=500, pause=3000, until=40_000, attempts=attempts)
+    (text,) = [text for kind, text in alarms(file) if kind == "server_down"]
+    assert ("has been down" in text, "cannot show whether it is back" in text) == (is_down, not is_down)
+
+
 def test_a_leader_that_kept_sending_entries_is_not_called_silent():
     """go-dqlite with a latency setting of 700 ms: tshark shows no pause of more than 1.9 s from the leader."""
     events = run("events", "--json", str(TEST_DATA / "reported" / "slow-timers-under-load.wire.pcap.xz")).records

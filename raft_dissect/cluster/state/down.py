@@ -165,11 +165,13 @@ class _Server:
 
     def _unwatched(self, refusal: Place, ended: Place | None) -> Place | None:
         """Return the last refused connection, if the capture would not show a restart soon after it; otherwise None."""
-        if (ended or self._evidence.end).time_ns - refusal.time_ns <= self._timing.reconnect_ns:
+        end = self._evidence.end
+        if ended is None and self._evidence.sees_tcp:  # an interface also shows the attempts of other clients
+            refusal = max(refusal, self._refused.last_until(end.time_ns) or refusal)
+        if (ended or end).time_ns - refusal.time_ns <= self._timing.reconnect_ns:
             return None
-        # Recovery would be visible on an interface, which shows any client's next connection, or at the leader, which
-        # keeps reconnecting.
-        return refusal if ended is not None or not (self._evidence.sees_tcp or self._is_at_its_leader) else None
+        # A refusal is evidence only while the attempts continue. Only the leader keeps reconnecting.
+        return None if ended is None and self._is_at_its_leader else refusal
 
     @cached_property
     def _is_at_its_leader(self) -> bool:
