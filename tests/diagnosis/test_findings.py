@@ -472,7 +472,7 @@ def test_servers_whose_handshakes_are_not_in_the_capture_are_named() -> None:
     assert text == "The capture started mid-connection, so server 2 is identified by inference."
     text = only(facts._replace(servers=(known, inferred, unknown))).text
     assert text == "The capture started mid-connection, so server 10.0.0.3 is shown by address instead of id."
-    listed = (ListedServer("10.0.0.3", Member(3, "10.0.0.3:9001", "voter")),)
+    listed = (ListedServer("10.0.0.3", Member("10.0.0.3:9001", "voter", 3)),)
     assert "instead of id" not in only(facts._replace(servers=(known, unknown), listed=listed)).text
 
 
