@@ -373,7 +373,7 @@ def figures() -> str:
         f"- With faults injected into real clusters, the cause was named in {named} of the {evident} captures that\n"
         f"  contained evidence of it. Of all {views} captures, {false} produced a false statement.\n"
         f"- In a blind trial on incidents from public reports, `health --probe` named the cause or the faulty server\n"
-        f"  in {solved}. On {false_views.replace('/', ' of ')} members, it wrongly said `healthy`.\n"
+        f"  in {solved}. On {false_views.replace('/', ' of ')} members, it made a false statement.\n"
     )
 
 
