@@ -129,7 +129,7 @@ def quorum_lost_and_restored(lab: Lab) -> None:
         lab.cluster.launch(host)
     returned = [len(lab.cluster.answers(host)) for host in lab.members]
     for host, polls in zip(lab.members, returned, strict=True):
-        clock.require("a leader", lambda: len(lab.cluster.answers(host)) > polls and lab.roles(host).leader, 60)  # noqa: B023
+        clock.require("a leader", lambda: len(lab.cluster.answers(host)) > polls and lab.roles(host).leader, 60)  # noqa: B023  # called at once
     _expect_later(lab, _NO_FAULT, [first, second, third])
 
 
