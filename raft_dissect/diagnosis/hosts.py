@@ -56,7 +56,8 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
         yield _finding("address_missing", name, text, advice)
     if host.unusable_file is not None:
         text = Description(f"has an empty or damaged {host.unusable_file}", "its application cannot find the leader")
-        yield _finding("misconfigured", name, text, Advice("stop it, and copy that file from another member"))
+        advice = Advice("copy that file from another member", f"The server reads it at its next start. {SAFE_RESTART}")
+        yield _finding("misconfigured", name, text, advice)
     yield from _storage(view, name)
     if host.is_joining or not is_led:
         yield from _membership(view, name)

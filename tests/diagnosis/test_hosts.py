@@ -365,6 +365,12 @@ def test_each_fault_of_a_host_is_one_finding(capture, facts, packets, kinds):
     assert health(capture(facts, packets))["findings"] == kinds
 
 
+def test_a_working_voter_is_not_stopped_without_a_precondition(capture):
+    path = capture(host(2, unusable_file="cluster.yaml"), FOLLOWING)
+    assert "stop" not in run("health", path).out
+    assert "only while the cluster can tolerate its failure" in " ".join(run("report", path).out.split())
+
+
 @pytest.mark.parametrize("process", [None, RUNNING._replace(is_listening=False)], ids=["exited", "busy loop"])
 def test_a_damaged_file_comes_before_the_advice_to_start(capture, process):
     done = run("health", capture(host(2, process=process, is_damaged=True, blocking_file="snapshot-1-1024-7")))

@@ -193,6 +193,12 @@ def empty_member_list(lab: Lab) -> None:
     (lab.data(victim) / "cluster.yaml").write_text("")
     lab.cluster.launch(victim)
     _expect_later(lab, Truth([DEGRADED], [victim], "empty or damaged cluster.yaml"), [victim])
+    shutil.copy(lab.data(lab.members[0]) / "cluster.yaml", lab.data(victim))  # the advice
+    lab.inflict("kill", victim)
+    polls = len(lab.cluster.answers(victim))
+    lab.cluster.launch(victim)
+    clock.require("a leader", lambda: len(lab.cluster.answers(victim)) > polls and lab.roles(victim).leader, 60)
+    _expect_later(lab, _NO_FAULT)
 
 
 def reinstalled(lab: Lab) -> None:
