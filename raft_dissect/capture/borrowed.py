@@ -84,6 +84,6 @@ class _Raw(io.RawIOBase):
 def _position(file: BinaryFile) -> int | None:
     inner = getattr(file, "fileobj", file)  # a GzipFile claims to be seekable even on a pipe
     try:
-        return int(file.tell()) if inner.seekable() else None  # type: ignore[attr-defined, union-attr]  # handled below
+        return int(file.tell()) if inner.seekable() else None  # type: ignore[attr-defined, union-attr]  # both methods are optional
     except (AttributeError, OSError, ValueError):
         return None

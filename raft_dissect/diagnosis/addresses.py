@@ -54,7 +54,7 @@ def address_conflicts(facts: ClusterFacts) -> Iterator[Finding]:
                 "Look for a cloned virtual machine, a DHCP lease or a virtual IP address.",
             ),
             servers=(conflict.server,),
-            evidence=tuple(dict.fromkeys((conflict.first, *changes)))[:10],
+            evidence=dict.fromkeys((conflict.first, *changes)),
             ended=conflict.last if conflict.is_over else None,
         )
 

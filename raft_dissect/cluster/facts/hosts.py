@@ -22,7 +22,7 @@ class Attempts(NamedTuple):
     failing: tuple[ServerName, ...] = ()
     """The peers whose packets to the server's address arrive at its host, but are dropped or rejected."""
     other_host: str | None = None
-    """A host that is no member's, and that a peer tries in vain."""
+    """A host that belongs to no member, and to which a peer fails to connect."""
     is_turned_away: bool = False
     """Whether a voter keeps opening connections to LXD or Incus peers, and none of them lasts."""
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import SlowStores, WriteDoubt
-from raft_dissect.cluster.state.hosts import is_sending
+from raft_dissect.cluster.state.hosts import is_sending, voters_of
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
 from raft_dissect.observed.client_activity import EXECUTING, LONG_NS
 from raft_dissect.observed.slow_writes import SLOW_NS
@@ -86,7 +86,7 @@ def _without_client(facts: ClusterFacts, evidence: Evidence, view: HostView, lea
     """Return the only voter whose application does not use the database, if it has no connection but that of Raft."""
     sessions = (session for name, clients in evidence.clients if name == leader for session in clients.sessions)
     active = {session.stream.source.host for session in sessions if session.type in EXECUTING or session.prepared}
-    voters = [name for name, member in facts.listed if member.role == "voter"]
+    voters = voters_of(facts)
     passive = [name for name in voters if active.isdisjoint(evidence.hosts(name))]
     if len(voters) < USUAL_VOTERS or len(passive) != 1 or passive[0] == leader or not is_sending(facts, passive[0]):
         return None
