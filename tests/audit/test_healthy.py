@@ -74,6 +74,13 @@ def test_real_captures_show_known_defects_and_no_other_violation(file: str) -> N
         # Servers are known by host until one requests votes, and the host state is reset then.
         ("s1-canon-0.18.1.pcap", "behind the handshakes"),
         ("s7-stall-canon-0.18.1.pcap", "behind the handshakes"),
+        # One host's packets are missing, so it is not known to be a voter, a leader, or to have voted.
+        ("s1-canon-0.18.1.pcap", "sent by 10.77.77.3"),
+        ("s5-canon-0.18.1.pcap", "not sent by 10.77.77.1"),
+        ("s7-canon-0.18.1-pv.pcap", "not sent by 10.77.77.1"),
+        ("s7-canon-0.18.1-pv.pcap", "not sent by 10.77.77.2"),
+        # The snaplen removes whole requests between two others.
+        ("s1-cowsql-0.22.1.pcap", "snaplen 500"),
         # One of each family: elections, transfers, and a snapshot.
         ("s7-stall-canon-0.18.1.pcap", "from 18/51"),
         ("s7-stall-canon-0.18.1.pcap", "without 5%, 2"),

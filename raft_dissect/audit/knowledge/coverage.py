@@ -254,6 +254,8 @@ class ClusterCoverage:
             coverage.next_offset = offset + table.PREAMBLE_LENGTH + message.preamble.header_length + size
         else:
             self._begins_elsewhere(coverage, step)
+        if coverage.messages == 1 and _lacks_syn_ack(coverage.stream):
+            self.is_clean = False
         if place.file != self._file:
             self.is_clean = self.is_clean and self._file is None
             self._file = place.file
@@ -467,6 +469,11 @@ def strongest(reasons: Iterable[Reason | None]) -> Reason | None:
             return reason
         found = found or reason
     return found
+
+
+def _lacks_syn_ack(stream: Stream) -> bool:
+    """Whether a connection carries data although its SYN got no captured response, as with a one-sided filter."""
+    return stream.opening is not None and not stream.opening.is_seen and not stream.synthesized
 
 
 def _may_skip_messages(coverage: Coverage, step: Step) -> bool:

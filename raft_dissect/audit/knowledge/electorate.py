@@ -89,6 +89,11 @@ class _Poll:
             self._unidentified = [coverage for coverage in self._unidentified if coverage.receiver is None]
         return self._voters
 
+    @property
+    def is_complete(self) -> bool:
+        """Whether every server that a winner asked has been identified."""
+        return all(coverage.receiver is not None for coverage in self._unidentified)
+
 
 class Electorate:
     """Answers who votes at a log index, from the best evidence available."""
@@ -163,7 +168,7 @@ class Electorate:
         if configured:
             return VoterSet(configured, "configuration")
         polled = self.polled(index)
-        if len(polled) >= _MIN_POLLED:
+        if len(polled) >= _MIN_POLLED and (poll := self._poll(index)) is not None and poll.is_complete:
             return VoterSet(polled, "requests")
         listed = frozenset(id_ for id_, votes in self._listed(now_ns).items() if votes)
         return VoterSet(listed, "list") if listed and polled <= listed else None

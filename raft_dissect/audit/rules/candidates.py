@@ -162,7 +162,8 @@ class CandidateRules(Group):
             return
         round_ = pre or knowledge.votes.round(candidate, term)
         found = None if round_ is None else knowledge.electorate.of_round(round_)
-        if found is None:
+        # Vote requests name all voters only if the capture is complete.
+        if found is None or (found[0].basis == "requests" and not knowledge.connections.is_clean):
             self.judge.skip(PRE_VOTE_FIRST, "unknown_voters")
             return
         voters = found[0]

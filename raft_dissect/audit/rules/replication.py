@@ -288,7 +288,7 @@ class ReplicationRules(Group):
             return
         elif sent.last_response is None or not coverage.from_start:
             self.judge.skip(CONTIGUOUS, "other_direction" if coverage.from_start else "begun_midway")
-        elif not self.knowledge.order.is_exact():
+        elif not (step.synchronous and self.knowledge.order.is_exact()):
             self.judge.skip(CONTIGUOUS, "gap")
         else:
             self.judge.find(
