@@ -179,13 +179,17 @@ def events() -> str:
 
 
 def troubleshooting() -> str:
-    """The topics of `explain`."""
+    """The topics of `explain`. A list of products that several topics share is printed once, and then linked."""
     parts = []
+    first_titles: dict[str, str] = {}
     for name, topic in TOPICS.items():
         steps = ""
         for number, step in enumerate(topic.steps, 1):
-            steps += f"{number}. {step.text}\n"
-            steps += "".join(f"   - {product}: {detail}\n" for product, detail in step.products.items())
+            products = "".join(f"   - {product}: {detail}\n" for product, detail in step.products.items())
+            title = first_titles.setdefault(products, topic.title)
+            if products and title != topic.title:
+                products = f"   - [By product](#{title.lower().replace(' ', '-')})\n"
+            steps += f"{number}. {step.text}\n{products}"
         parts.append(f"## {topic.title}\n\n{topic.background} (`explain {name}`)\n\n{steps}")
     return "\n".join(parts)
 

@@ -311,5 +311,8 @@ LIMITS = {
 def limit_rows() -> Iterator[tuple[str, str, str]]:
     for area, limits in LIMITS.items():
         yield f"**{area}**", "", ""
+        previous = None
         for limit in limits:
-            yield limit.subject, limit.format(resolve_name(f"raft_dissect.{limit.constant}")), limit.beyond
+            value = limit.format(resolve_name(f"raft_dissect.{limit.constant}"))
+            yield limit.subject, value, "as above" if limit.beyond == previous else limit.beyond
+            previous = limit.beyond
