@@ -197,7 +197,7 @@ class PlainPackets:
         if octets.u16be(data, self.tcp + _TCP_CHECKSUM):
             hosts, size = len(self.hosts), self.end - self.tcp
             total = octets.word_sum(out, self.tcp + shift - hosts, hosts + size) + _TCP + size + self._is_damaged(data)
-            octets.put_u16be(out, self.tcp + shift + _TCP_CHECKSUM, 0xFFFF - total % 0xFFFF)
+            octets.put_u16be(out, self.tcp + shift + _TCP_CHECKSUM, (0xFFFF - total % 0xFFFF) % 0xFFFF)
 
     def _is_damaged(self, data: bytes) -> bool:
         """Like `checksum.is_damaged`, for the parsed packet."""
@@ -217,4 +217,4 @@ def _write_ip(out: bytearray, to: int, data: bytes, at: int) -> None:
     octets.copy(out, to, data, at, 10)
     octets.put_u16be(out, to + 10, 0)
     if octets.u16be(data, at + 10):
-        octets.put_u16be(out, to + 10, 0xFFFF - octets.word_sum(out, to, _IPV4_HEADER))
+        octets.put_u16be(out, to + 10, (0xFFFF - octets.word_sum(out, to, _IPV4_HEADER)) % 0xFFFF)

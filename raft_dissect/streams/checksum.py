@@ -48,8 +48,8 @@ def is_damaged(header: TcpHeader | None, data: bytes, length: int) -> bool:
 
 
 def checksum(data: bytes) -> bytes:
-    """Return the Internet checksum of `data`. It is never 0, which would mean "no checksum"."""
-    return (0xFFFF - _sum(data)).to_bytes(2, "big")
+    """Return the Internet checksum of `data`. It is 0xFFFF only if all bytes are zero (RFC 1624)."""
+    return (-_sum(data) % 0xFFFF if any(data) else 0xFFFF).to_bytes(2, "big")
 
 
 def differ(first: Chunk, second: Chunk) -> bool:

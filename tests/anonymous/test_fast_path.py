@@ -58,6 +58,21 @@ def test_the_capture_with_canaries(tmp_path: Path) -> None:
     assert_same([item for item in read(tmp_path / "capture") if isinstance(item, Packet)])
 
 
+def test_a_checksum_of_zero_is_not_written_as_ffff() -> None:
+    """Both are zero in ones' complement, but Wireshark reports 0xFFFF as wrong (RFC 1624)."""
+
+    def packets(sequence: int) -> list[Packet]:
+        segment = tcp(Address("", 50000), Address("", 9001), sequence, 1, ACK, b"")
+        pseudo_header = _v4(b"")[12:] + struct.pack(">HH", 6, len(segment))
+        return capture([ethernet(_v4(segment[:16] + checksum(pseudo_header + segment) + segment[18:]))])
+
+    # Adding its checksum to a segment's sequence number makes the checksum zero.
+    balanced = packets(int.from_bytes(anonymized(packets(0))[0].data[50:52], "big"))
+    assert anonymized(balanced)[0].data[50:52] == bytes(2)
+    assert_same(balanced)
+    assert checksum(bytes(8)) == b"\xff\xff"  # an anonymized ICMP echo reply
+
+
 def test_entries_after_the_sample(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raft_dissect.anonymous.streams.SAMPLES", 0)
     chance, connection = random.Random(0), Connection()
