@@ -14,6 +14,7 @@ from hypothesis import HealthCheck, settings
 from tests.support.captures import RUNS
 from tests.support.drive.browser import Browser
 from tests.support.effort import EVERY
+from tests.support.seeding import seed_randomness
 from tests.support.tiers import SlowListWriter, quick_tier, slow_tests
 
 if TYPE_CHECKING:
@@ -93,6 +94,15 @@ def _run_of(item: pytest.Item) -> str | None:
 def pytest_collection_finish() -> None:
     """Exclude the collected tests from garbage collection: there are many, and they are never freed."""
     gc.freeze()
+
+
+@pytest.fixture(autouse=True)
+def _seeded() -> Iterator[None]:
+    """Give each test the same inputs in every run. The thorough tier draws new ones."""
+    with pytest.MonkeyPatch.context() as patch:
+        if not EVERY:
+            seed_randomness(patch)
+        yield
 
 
 @pytest.fixture(autouse=True)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raft_dissect.anonymous import Anonymizer, identifiers, payloads, pseudonyms
+from raft_dissect.anonymous import Anonymizer
 from raft_dissect.streams.checksum import checksum
 from raft_dissect.values import Packet
 from raft_dissect.values.batches import PacketBlock
@@ -19,6 +19,7 @@ from tests.support.build import canary_packets
 from tests.support.build.canaries import Canaries
 from tests.support.build.capture_files import read
 from tests.support.build.packets import ACK, ETHERNET, LINKS, Address, Connection, capture, ethernet, ipv4, ipv6, tcp
+from tests.support.seeding import seed_randomness
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -29,11 +30,8 @@ STAMPS = b"\1\1\x08\x0a" + bytes(range(1, 9))
 
 def anonymized(items: Sequence[Packet | PacketBlock]) -> list[Packet]:
     """The result with a fixed key."""
-    chance = random.Random(0)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(pseudonyms, "_RANDOM", chance)
-        for module in (identifiers, payloads, pseudonyms):
-            patch.setattr(module, "token_bytes", lambda size=32: chance.randbytes(size))
+        seed_randomness(patch)
         anonymizer = Anonymizer()
         for item in items:
             anonymizer.scan(item)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import lzma
-import os
+import random
 import struct
 import sys
 import tracemalloc
@@ -99,7 +99,7 @@ def test_damage_in_compressed_data_ends_the_file_where_it_is_detected(
     packets = random_packets(600)
     whole = bytearray(compress(pcap(*packets)))
     middle = len(whole) // 2
-    whole[middle : middle + 40_000] = os.urandom(40_000)
+    whole[middle : middle + 40_000] = random.randbytes(40_000)
     path = tmp_path / "capture"
     path.write_bytes(whole)
     items = read(path)
@@ -133,7 +133,7 @@ def test_reading_resumes_after_damage_inside_a_compressed_capture(
 def test_damage_followed_by_truncation_reports_both(tmp_path: Path, compress: Callable[[bytes], bytes]) -> None:
     path = tmp_path / "capture"
     packets = random_packets(100)
-    path.write_bytes(compress(pcap(*packets) + os.urandom(100_000))[:-1])
+    path.write_bytes(compress(pcap(*packets) + random.randbytes(100_000))[:-1])
     items = read(path)
     assert items[:-2] == packets
     damaged, cut = items[-2:]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-import os
+import random
 import struct
 import tracemalloc
 from functools import partial
@@ -79,7 +79,10 @@ two_formats = pytest.mark.parametrize(
 
 def some_packets(count: int, size: int = 60) -> list[Packet]:
     """Packets a second apart, each with unique content."""
-    return [Packet(os.urandom(size), FIRST + number * SECOND, ETHERNET, size, number) for number in range(1, count + 1)]
+    return [
+        Packet(random.randbytes(size), FIRST + number * SECOND, ETHERNET, size, number)
+        for number in range(1, count + 1)
+    ]
 
 
 def contents(items: Sequence[Item]) -> list[bytes]:
@@ -437,7 +440,7 @@ def test_the_search_ends_with_the_file_if_no_packet_follows_the_damage() -> None
 
 GARBAGE = {
     "zeros": bytes(1_000_000),
-    "noise": os.urandom(1_000_000),
+    "noise": random.Random(0).randbytes(1_000_000),
     "headers without packets": struct.pack("<IIII", 1_700_000_000, 0, 250_000, 250_000) + b"\xff" * 999_984,
     "blocks of 1 MB": (struct.pack("<II", 6, 1_000_000) + bytes(992)) * 1000,
 }

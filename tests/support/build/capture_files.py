@@ -7,7 +7,7 @@ import gzip
 import importlib
 import itertools
 import lzma
-import os
+import random
 import struct
 import subprocess
 import sys
@@ -123,7 +123,10 @@ def packet(number: int, time_ns: int = FIRST, *, size: int = 60, file: int = 0) 
 
 def random_packets(count: int) -> list[Packet]:
     """Packets that do not compress, so a compressed file of them can be cut or damaged anywhere."""
-    return [Packet(os.urandom(1000), FIRST + number * SECOND, ETHERNET, 1000, number) for number in range(1, count + 1)]
+    return [
+        Packet(random.randbytes(1000), FIRST + number * SECOND, ETHERNET, 1000, number)
+        for number in range(1, count + 1)
+    ]
 
 
 # lz4 has no type information.
