@@ -397,7 +397,7 @@ class Engine:
         if segment.flags & SYN and segment.is_probe:
             connection.ignored = True
             connection.update_fast_mode()
-            self._notices.probed(direction.stream.source.host, place.time_ns)
+            self._notices.probed(direction.stream.source, direction.stream.destination.host, place.time_ns)
         # A traced process also sees a connection end on a timeout, which does not prove that the peer is up.
         if not (segment.flags & (FIN | RST) and segment.has_synthesized_header and self.observations.sees_tcp):
             direction.host.note_packet(place)

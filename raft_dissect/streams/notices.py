@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.observed.hardware import Claim
 from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, below_network, network_layer
-from raft_dissect.streams.segments import RST, SYN, host_text
+from raft_dissect.streams.segments import RST, SYN, host_text, opens_probe
 from raft_dissect.util.bounded import trim
 from raft_dissect.values import HostNotice, Place
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.observed.observations import Observations
     from raft_dissect.streams.segments import Segment
-    from raft_dissect.values import Event, HostNoticeKind, Packet
+    from raft_dissect.values import Endpoint, Event, HostNoticeKind, Packet
 
 _ETHERTYPE_ARP = 0x0806
 _REQUEST, _REPLY = 1, 2
@@ -44,6 +44,8 @@ _UNANSWERED_REQUESTS = 3
 """This many consecutive requests prove that the target did not reply."""
 _PROBING_NS = 4_000_000_000
 """The requests for the absent targets of a round of probes end within this time."""
+_VERIFYING_NS = 14_000_000_000
+"""Linux verifies a cached MAC address up to 10 s after its last use, and a probe repeats its SYN for 3 s."""
 _IPV4_KINDS: dict[int, HostNoticeKind] = {3: "rejected", 4: "too_big", 9: "rejected", 10: "rejected", 13: "rejected"}
 """Notice kind by "destination unreachable" code. Port unreachable (3) means a firewall, since hosts send RST."""
 _IPV6_KINDS: dict[int, HostNoticeKind] = {1: "rejected", 4: "rejected", 5: "rejected", 6: "rejected"}
@@ -70,6 +72,7 @@ class Notices:
         self._resolutions: dict[tuple[str, str], _Resolution] = {}  # by (requester, target)
         self._last_request_ns: dict[str, int] = {}  # when each host last sent a request, which shows that it is up
         self._probed_ns: dict[str, int] = {}  # when each host last sent a probe of `health`
+        self._probes: dict[tuple[str, str], tuple[int, int]] = {}  # the latest time and source port, by both hosts
 
     def feed(self, packet: Packet) -> None:
         """Process a packet."""
@@ -112,16 +115,23 @@ class Notices:
         if hops == _INITIAL_HOPS and not segment.flags & RST and any(data[6:12]):
             self._observed.sources.note(host_text(source), Claim(place, data[6:12].hex(":"), is_unsolicited=False))
 
-    def probed(self, requester: str, time_ns: int) -> None:
+    def probed(self, source: Endpoint, target: str, time_ns: int) -> None:
         """Record a probe of `health`, which probes all members at once.
 
         Neighbour requests cannot be marked like probes. So no series of this host begins during the round.
         """
-        self._probed_ns[requester] = time_ns
+        self._probed_ns[source.host] = time_ns
+        self._probes[source.host, target] = time_ns, source.port
         trim(self._probed_ns, _MAX_ASKED)
+        trim(self._probes, _MAX_ASKED)
         for key, resolution in [*self._resolutions.items()]:
-            if key[0] == requester and resolution.times < _UNANSWERED_REQUESTS:
+            if key[0] == source.host and resolution.times < _UNANSWERED_REQUESTS:
                 del self._resolutions[key]
+
+    def _recent_probe_port(self, requester: str, target: str, time_ns: int) -> int | None:
+        """Return the source port of a probe between two hosts that may still cause packets."""
+        probe = self._probes.get((requester, target))
+        return probe[1] if probe is not None and time_ns - probe[0] <= _VERIFYING_NS else None
 
     def _claims(self, host: bytes, mac: bytes, place: Place, *, is_unsolicited: bool) -> None:
         if any(host) and any(mac):
@@ -143,10 +153,10 @@ class Notices:
         inner = data[8:]
         if len(inner) < 24 or data[0] != 3 or inner[9] != _TCP:
             return
-        ports = inner[(inner[0] & 15) * 4 :][:4]
+        quoted = inner[(inner[0] & 15) * 4 :]
         kind = _IPV4_KINDS.get(data[1], "unreachable")
         mtu = int.from_bytes(data[6:8], "big") if kind == "too_big" else None
-        self._error(kind, by, inner[12:16], inner[16:20], ports, mtu, place)
+        self._error(kind, by, inner[12:16], inner[16:20], quoted, mtu, place)
 
     def _icmpv6(self, by: bytes, data: bytes, place: Place) -> None:
         if len(data) < 24:
@@ -162,7 +172,7 @@ class Notices:
         elif data[0] in (1, 2) and len(data) >= 52 and data[14] == _TCP:
             kind: HostNoticeKind = "too_big" if data[0] == 2 else _IPV6_KINDS.get(data[1], "unreachable")
             mtu = int.from_bytes(data[4:8], "big") if kind == "too_big" else None
-            self._error(kind, by, data[16:32], data[32:48], data[48:52], mtu, place)
+            self._error(kind, by, data[16:32], data[32:48], data[48:], mtu, place)
 
     def _error(
         self,
@@ -170,13 +180,16 @@ class Notices:
         by: bytes,
         source: bytes,
         destination: bytes,
-        ports: bytes,
+        quoted: bytes,
         mtu: int | None,
         place: Place,
     ) -> None:
-        if len(ports) < 4:
+        """`quoted` is the start of the TCP header that caused the error."""
+        if len(quoted) < 4 or opens_probe(quoted):
             return
-        host, port, requester = host_text(destination), int.from_bytes(ports[2:4], "big"), host_text(source)
+        host, port, requester = host_text(destination), int.from_bytes(quoted[2:4], "big"), host_text(source)
+        if int.from_bytes(quoted[:2], "big") == self._recent_probe_port(requester, host, place.time_ns):
+            return
         # Routers that predate RFC 1191 leave the MTU at 0.
         self._events.append(HostNotice(kind, host, port, requester, host_text(by), place, place, 1, mtu or None))
 
@@ -188,7 +201,8 @@ class Notices:
             return
         self._resolutions.pop(key, None)
         if resolution is None or place.time_ns - resolution.last.time_ns > _ASKED_AGAIN_NS:
-            if requester in self._probed_ns and place.time_ns - self._probed_ns[requester] <= _PROBING_NS:
+            is_probing = requester in self._probed_ns and place.time_ns - self._probed_ns[requester] <= _PROBING_NS
+            if is_probing or self._recent_probe_port(requester, target, place.time_ns) is not None:
                 return
             resolution = _Resolution(place, place, 0)
         before_ns = resolution.last_seen_ns

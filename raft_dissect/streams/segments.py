@@ -41,6 +41,11 @@ _STAMP_OPTION = b"\x01\x01\x08\x0a"
 _PROBE_OPTION = b"\x02\x04" + PROBE_MSS.to_bytes(2, "big")
 
 
+def opens_probe(header: bytes) -> bool:
+    """Whether a TCP header is that of a probe's SYN. Linux puts the maximum segment size first among the options."""
+    return header[20:24] == _PROBE_OPTION and header[12] >> 4 > 5 and header[13] & (SYN | ACK) == SYN
+
+
 class Segment(NamedTuple):
     """One TCP segment as it was captured."""
 
@@ -63,9 +68,8 @@ class Segment(NamedTuple):
 
     @property
     def is_probe(self) -> bool:
-        """Whether this SYN opens a probe of `health`. Linux puts the maximum segment size first among the options."""
-        has_options = self.packet[self.tcp + 12] >> 4 > 5
-        return has_options and not self.flags & ACK and self.packet[self.tcp + 20 : self.tcp + 24] == _PROBE_OPTION
+        """Whether this SYN opens a probe of `health`."""
+        return opens_probe(self.packet[self.tcp : self.tcp + 24])
 
     @property
     def window(self) -> int | None:

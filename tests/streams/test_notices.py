@@ -72,13 +72,34 @@ def test_three_unanswered_requests_mean_unresolved(request_: bytes, asker: str, 
     assert emitted([request_] * 4) == [("unresolved", host, asker, 1, 3, 3), ("unresolved", host, asker, 1, 4, 4)]
 
 
+def probe_syn(source: str, destination: str) -> bytes:
+    """Like `syn`, with the maximum segment size of `health --probe`."""
+    segment = tcp(Address(source, 40000), Address(destination, 9001), 1, 0, SYN, b"", options=b"\x02\x04\x02\x65")
+    return (ipv6 if ":" in source else ipv4)(source, destination, segment)
+
+
 def test_the_requests_that_accompany_a_probe_are_no_evidence() -> None:
     """`health --probe` at server 1 reaches a third member, and finds server 2 switched off."""
-    segment = tcp(Address(ONE, 40000), Address(ROUTER, 9001), 1, 0, SYN, b"", options=bytes.fromhex("0204 0265"))
-    probe = ASKED[:12] + b"\x08\x00" + ipv4(ONE, ROUTER, segment)
+    probe = ASKED[:12] + b"\x08\x00" + probe_syn(ONE, ROUTER)
     assert emitted([ASKED, probe, ASKED, ASKED] * 3) == []
     assert len(emitted([probe, *[ASKED] * 7])) == 1  # the last three are its server's own
     assert len(emitted([*[ASKED] * 3, probe, ASKED])) == 2
+
+
+def test_the_requests_that_verify_a_stale_entry_after_a_probe_are_no_evidence() -> None:
+    """Linux sends the SYN to the cached MAC address, and waits 5 s before it verifies that address."""
+    probe = ASKED[:12] + b"\x08\x00" + probe_syn(ONE, TWO)
+    pause = [arp(1, "0.0.0.0", ROUTER)] * 4
+    assert emitted([probe, *pause, *[ASKED] * 3]) == []
+    assert len(emitted([probe, *pause * 4, *[ASKED] * 3])) == 1
+
+
+def test_an_icmp_error_about_a_probe_is_no_evidence() -> None:
+    """Linux quotes the whole SYN, even if it was never sent. A router may quote only its ports."""
+    assert emitted([icmp(3, 1, probe_syn(ONE, TWO)), icmpv6(1, 1, probe_syn(ONE_6, TWO_6))]) == []
+    probe = ASKED[:12] + b"\x08\x00" + probe_syn(ONE, TWO)
+    assert emitted([probe, icmp(3, 13, probe_syn(ONE, TWO)[:28])]) == []
+    assert len(emitted([probe, icmp(3, 13, syn(ONE, ROUTER))])) == 1
 
 
 def test_unresolved_is_detected_in_a_cooked_capture() -> None:
