@@ -145,7 +145,10 @@ def add(commands: Commands) -> None:
         "--data-dir", metavar="DIR", help="the Raft directory of the member to check, even if it is not running"
     )
     watching.add_argument(
-        "--write", metavar="FILE", help="save the traffic and the facts about the host to this .pcapng file"
+        "--write",
+        metavar="FILE",
+        help="save the host's facts and the decrypted traffic, including database content and the clients' SQL, "
+        "to this .pcapng file",
     )
 
 
