@@ -42,7 +42,7 @@ def referred_to_leader(report: Report, conditions: tuple[Condition, ...], local:
     return (
         condition._replace(
             next_step=joined("; ", (condition.next_step, step))
-            if condition.findings and not condition.remarks
+            if condition.has_doubts or (condition.findings and not condition.remarks)
             else step
         ),
     )

@@ -465,6 +465,7 @@ KINDS: dict[str, Kind] = {
         latency.slow_writes,
         ("slow_catch_up",),
         topics=("slow-writes",),
+        subject="latency",
         from_silence=True,
     ),
     "distant_servers": Kind(

@@ -23,6 +23,8 @@ class SlowRun(NamedTuple):
     """The number of slow writes."""
     total_ns: int
     is_over: bool = False
+    is_repeated: bool = False
+    """Whether a write was slow although it was sent after the first had completed. One stall delays all in flight."""
 
 
 class SlowWrites:
@@ -31,12 +33,22 @@ class SlowWrites:
     def __init__(self) -> None:
         self.runs: deque[SlowRun] = deque(maxlen=_MAX_RUNS)
         self._fast = _RECOVERY
+        self._first_acknowledged_ns = 0
 
     def add(self, acknowledged_ns: int, elapsed_ns: int) -> bool:
         """Record a write, and return whether a run is open. While none is, fast writes need not be recorded."""
         if elapsed_ns >= SLOW_NS:
-            run = self.runs.pop() if self._fast < _RECOVERY else SlowRun(acknowledged_ns - elapsed_ns, 0, 0, 0)
-            self.runs.append(SlowRun(run.first_ns, acknowledged_ns, run.writes + 1, run.total_ns + elapsed_ns))
+            sent_ns = acknowledged_ns - elapsed_ns
+            if self._fast >= _RECOVERY:
+                self._first_acknowledged_ns = acknowledged_ns
+                self.runs.append(SlowRun(sent_ns, 0, 0, 0))
+            run = self.runs[-1]
+            self.runs[-1] = run._replace(
+                last_ns=acknowledged_ns,
+                writes=run.writes + 1,
+                total_ns=run.total_ns + elapsed_ns,
+                is_repeated=run.is_repeated or sent_ns >= self._first_acknowledged_ns,
+            )
             self._fast = 0
         else:
             self._fast += 1

@@ -14,12 +14,13 @@ from raft_dissect.cluster.state.hosts import (
 )
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+from raft_dissect.cluster.state.writes import current_slow_stores
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
 from raft_dissect.diagnosis.next_step import capture_at, next_steps, receiving, remarks
 from raft_dissect.diagnosis.words import server, servers
-from raft_dissect.results.members import MemberState, member_states, slow_response_seconds
+from raft_dissect.results.members import MemberState, member_states
 from raft_dissect.util.addresses import split
 from raft_dissect.util.references import Text, joined
 from raft_dissect.util.reprs import brief, counts
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknownCause, ServerName, WriteDoubt
     from raft_dissect.cluster.facts.hosts import HostView
-    from raft_dissect.cluster.state.health import HealthState
+    from raft_dissect.cluster.state.health import Health, HealthState
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.diagnosis.findings import Effect, Finding
     from raft_dissect.results.model import CaptureFacts, Report
@@ -127,11 +128,12 @@ def condition(
     is_led = found.leader is not None and found.members is not None and not found.members.lacking
     has_quorum = False if found.state == "no_leader" else is_led or None
     others = () if found.members is None else found.members.others
+    behind = {backlog.follower for backlog in facts.backlogs} | {r.server for r in found.table if r.state == "lagging"}
     return rendered(found)._replace(
         absences=tuple(absence for absence in absences.values() if absence.server != found.leader),
         findings=lasting,
         writes_succeed=_writes_succeed(facts, lasting, has_quorum=has_quorum),
-        catching_up=tuple(backlog.follower for backlog in facts.backlogs if backlog.follower in others),
+        catching_up=tuple(name for name in others if name in behind),
     )
 
 
@@ -207,17 +209,11 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         reason, advice = _why_no_leader_is_seen(facts, findings, steps)
         steps = tuple(step._replace(fault="") if step.fault == reason else step for step in steps)  # say it once
         return known._replace(reason=reason, next_step=_joined((*steps, *_stored_quorum(facts))) or advice)
-    doubt = None if steps else facts.write_doubt
-    is_idle = doubt is not None and doubt.kind == "idle"  # a follower's log shows that as well as the leader's
-    if found.state == "unknown" and (not steps or found.members.lacking) and not is_idle:
-        reason = _seen_by_follower(facts, known) or _why_followers_are_unknown(found.leader.leader, found.members)
-        return known._replace(reason=reason, next_step=step or capture_at(facts, found))
-    if doubt is not None:
-        return _in_doubt(facts, known, found.leader.leader, doubt)
-    if not steps and facts.hosts and len(found.members.voters) == 1 < len(found.members.others):
-        return _without_promotions(known, found.members)
-    if not steps and facts.hosts and facts.hosts[0].unstable:
-        return _not_yet_stable(known, found.leader.leader, facts.hosts[0].unstable)
+    if not steps and (unsure := _unsure(facts, found, known, found.leader.leader)) is not None:
+        return unsure
+    if found.state == "unknown" and found.members.lacking:
+        reason = _why_followers_are_unknown(found.leader.leader, found.members)
+        return known._replace(reason=reason, next_step=step)
     was_elected = any(election.candidate == leader and election.term == term for election in facts.elections)
     since = found.leader.first if was_elected or found.leader != facts.leaders[0] else None
     faults = tuple(step.fault for step in steps if step.fault)
@@ -243,30 +239,68 @@ def _stored_quorum(facts: ClusterFacts) -> list[Step]:
     return [Step("its host reaches no other member", "check its link and firewall, and then the others")]
 
 
-def _in_doubt(facts: ClusterFacts, known: Condition, leader: ServerName, doubt: WriteDoubt) -> Condition:
+def _unsure(facts: ClusterFacts, found: Health, known: Condition, leader: ServerName) -> Condition | None:
+    """Return the condition of a cluster that has a leader and no known fault; None if it is healthy."""
+    follower = _inspected_follower(facts, known)
+    subject = f"{server(leader)} is leader"
+    if follower is not None:
+        subject = f"{server(follower)} follows the leader, {server(leader)}"
+    elif found.state == "unknown":
+        reason = _why_followers_are_unknown(leader, found.members)
+        return known._replace(reason=reason, next_step=capture_at(facts, found))
+    is_promoting = bool(facts.hosts) and len(found.members.voters) == 1 < len(found.members.others)
+    if is_promoting and facts.write_doubt is None and found.state != "unknown":
+        return _without_promotions(known, found.members)
+    if (doubt := _doubt(facts, leader, follower)) is not None:
+        return known._replace(
+            state="unknown", reason=f"{subject}, but {doubt.fault}", next_step=doubt.action, has_doubts=True
+        )
+    if follower is not None and found.state == "unknown":
+        reason = f"{'' if known.remarks else 'no fault found: '}{subject}; {_sight_of_others(facts.hosts[0], known)}"
+        return known._replace(reason=reason, next_step=capture_at(facts, found))
+    return None
+
+
+def _doubt(facts: ClusterFacts, leader: ServerName, follower: ServerName | None) -> Step | None:
+    """Return the first sign of trouble that is too weak for a finding."""
+    if facts.write_doubt is not None:
+        return write_doubt(facts, facts.write_doubt, leader)
+    for view in facts.hosts:
+        if view.server in (follower, *voters_of(facts)) and (young := recent_start(view)) is not None:
+            return young
+    unstable = facts.hosts[0].unstable if facts.hosts else ()
+    if not unstable:
+        return None
+    return Step(
+        f"{servers(unstable)} restarted or disconnected moments ago",
+        f"check the log of {servers(unstable)}, unless a restart was planned; capture for longer",
+    )
+
+
+def recent_start(view: HostView) -> Step | None:
+    """Return the doubt about a process that may be in a restart loop."""
+    if view.server is None or view.young_seconds is None:
+        return None
+    return Step(
+        f"the process of {server(view.server)} started only {duration(view.young_seconds)} ago",
+        "check its log, unless a restart was planned; capture for longer",
+    )
+
+
+def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> Step:
+    """Describe a doubt about the latest writes. A disk is named only after more than one stall."""
     suspect = server(leader if doubt.server is None else doubt.server)
-    reason = f"{server(leader)} is leader, but {_DOUBTS[doubt.kind].format(duration(doubt.seconds), server=suspect)}"
+    template = "one write took {}" if doubt.kind == "slow" and not doubt.is_repeated else _DOUBTS[doubt.kind]
+    fault = template.format(duration(doubt.seconds), server=suspect)
     if doubt.kind == "no_client":
-        step: str = f"check the log of the application on {suspect}, and run `health` there"
-    elif doubt.kind == "idle":
-        step = f"check the daemon's log on {suspect}, unless `cluster.offline_threshold` is raised"
-    else:
-        step = joined("; ", (_slow_disks(facts), "capture for longer"))
-    return known._replace(state="unknown", reason=reason, next_step=step, has_doubts=True)
-
-
-def _not_yet_stable(known: Condition, leader: ServerName, unstable: Sequence[ServerName]) -> Condition:
-    reason = f"{server(leader)} is leader, but {servers(unstable)} restarted or disconnected moments ago"
-    step = f"check the log of {servers(unstable)}, unless a restart was planned; capture for longer"
-    return known._replace(state="unknown", reason=reason, next_step=step, has_doubts=True)
-
-
-def _slow_disks(facts: ClusterFacts) -> str:
-    """Return the disks to check while a few slow writes do not prove a fault yet; empty for other doubts."""
-    slow = [server.name for server in facts.servers if slow_response_seconds(facts, server.name) is not None]
-    if slow:
-        return f"check its disk, and that of {servers(slow)}, whose responses are slow"
-    return "check its disk and its load" if facts.write_doubt and facts.write_doubt.kind == "slow" else ""
+        return Step(fault, f"check the log of the application on {suspect}, and run `health` there")
+    if doubt.kind == "idle":
+        return Step(fault, f"check the daemon's log on {suspect}, unless `cluster.offline_threshold` is raised")
+    slow = [name for name, run in current_slow_stores(facts).items() if run.is_repeated]
+    if doubt.server is None and (slow or doubt.is_repeated):
+        slow.append(leader)  # the followers hide the leader's own disk
+    disks = f"check the disk{'s' * (len(slow) > 1)} and the load of {servers(slow)}" if slow else ""
+    return Step(fault, joined("; ", (disks, "capture for longer")).template)
 
 
 def _without_promotions(known: Condition, members: Quorum) -> Condition:
@@ -300,22 +334,18 @@ def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], ste
     return _LEADER_UNKNOWN[facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"]
 
 
-def _seen_by_follower(facts: ClusterFacts, found: Condition) -> str | None:
-    """Describe the view of an inspected follower that sees no fault; None for any other view."""
-    states = {row.server: row.state for row in found.table}
+def _inspected_follower(facts: ClusterFacts, found: Condition) -> ServerName | None:
+    """Return the only inspected server, if it follows the leader and no voter is missing."""
     name = facts.hosts[0].server if len(facts.hosts) == 1 else None
-    if name is None or found.leader is None or states[name] != "follower" or (found.members and found.members.missing):
-        return None
-    following = f"{server(name)} follows the leader, {server(found.leader)}"
-    if (seconds := slow_response_seconds(facts, name)) is not None:
-        return f"{following}, but took {duration(seconds)} to respond to it, so check its disk and its load"
-    probed = {probed for probed, probe in facts.hosts[0].probes if probe.outcome == "responded"}
-    respond = bool(probed) and probed >= states.keys() - {name}
-    others = "the other members respond, but only the leader sees whether they keep up"
-    return (
-        f"{'' if found.remarks else 'no fault found: '}{following}; "
-        f"{others if respond else 'only the leader sees the other followers'}"
-    )
+    is_following = any(row.server == name and row.state == "follower" for row in found.table)
+    return name if is_following and not (found.members and found.members.missing) else None
+
+
+def _sight_of_others(view: HostView, found: Condition) -> str:
+    probed = {probed for probed, probe in view.probes if probe.outcome == "responded"}
+    if probed and probed >= {row.server for row in found.table} - {view.server}:
+        return "the other members respond, but only the leader sees whether they keep up"
+    return "only the leader sees the other followers"
 
 
 def _why_followers_are_unknown(leader: ServerName, members: Quorum) -> str:

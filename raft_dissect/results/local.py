@@ -8,16 +8,16 @@ from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.next_step import receiving
 from raft_dissect.diagnosis.words import server
-from raft_dissect.results.condition import Condition, rendered
-from raft_dissect.results.members import slow_store_seconds
+from raft_dissect.results.condition import Condition, recent_start, rendered, write_doubt
 from raft_dissect.util.references import joined
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.state.health import HealthState
+    from raft_dissect.diagnosis.findings import Finding
     from raft_dissect.results.model import Report
 
 _OWN_SUBJECTS = ("catch_up", "latency", "writes", "api")
@@ -30,12 +30,12 @@ _WATCHED_NS = 8_000_000_000
 def local_condition(report: Report, conditions: Sequence[Condition]) -> Condition:
     """Return the condition of the one inspected member; `conditions` are those of the report's clusters."""
     views = [
-        (facts, view, found)
-        for facts, found in zip(report.all_clusters, conditions, strict=False)
+        (facts, view, found, [finding for finding in report.root_causes if finding.cluster == number])
+        for number, (facts, found) in enumerate(zip(report.all_clusters, conditions, strict=False))
         for view in facts.hosts
         if view.server is not None
     ]
-    if len({view.facts.own for _, view, _ in views}) == 1:
+    if len({view.facts.own for _, view, *_ in views}) == 1:
         return rendered(_judged(*max(views, key=lambda each: each[2].leader is not None)))
     if views:
         return Condition("unknown", None, reason="the capture is from several members", next_step="pass one file")
@@ -43,7 +43,7 @@ def local_condition(report: Report, conditions: Sequence[Condition]) -> Conditio
     return Condition("unknown", None, reason=reason, next_step="run `health` without --local")
 
 
-def _judged(facts: ClusterFacts, view: HostView, cluster: Condition) -> Condition:
+def _judged(facts: ClusterFacts, view: HostView, cluster: Condition, findings: Sequence[Finding]) -> Condition:
     name = view.server
     assert name is not None
     steps = [
@@ -58,8 +58,18 @@ def _judged(facts: ClusterFacts, view: HostView, cluster: Condition) -> Conditio
             state="degraded", reason=None, next_step=transfer.action, local=name, statement=transfer.fault
         )
     state, what = _state(facts, view, cluster)
+    doubt = _write_doubt(facts, name, cluster)
+    if doubt is not None:  # a finding about latency has no end, so it counts only while the latest writes are slow
+        steps += [Step(finding.summary, finding.action) for finding in findings if _is_slow(finding, name)]
+    doubt = doubt or recent_start(view)
     if state == "healthy" and steps:
         state = "degraded"
+    elif state == "healthy" and doubt is not None:
+        statement = f"{server(name)} {what}, but {doubt.fault}"
+        own = cluster._replace(state="unknown", remarks=(), local=name, has_doubts=True)
+        return own._replace(reason=statement, statement=statement, next_step=doubt.action)
+    elif state == "healthy" and what.startswith("follows"):
+        what += ", and keeps up"
     if state in ("healthy", "degraded") or steps:
         step: str | None = joined("; ", (step.text for step in steps)) or None
     else:
@@ -76,6 +86,21 @@ def _judged(facts: ClusterFacts, view: HostView, cluster: Condition) -> Conditio
     )
 
 
+def _write_doubt(facts: ClusterFacts, name: ServerName, cluster: Condition) -> Step | None:
+    """Return the doubt about the member's writes. After drops, a missing voter would keep one open for ever."""
+    doubt = facts.write_doubt
+    if doubt is None or cluster.leader is None or doubt.server not in (None, name):
+        return None
+    return None if doubt.kind == "dropped" and cluster.faults else write_doubt(facts, doubt, cluster.leader)
+
+
+def _is_slow(finding: Finding, name: ServerName) -> bool:
+    """Whether a finding says that the member persists entries slowly, or that all writes wait."""
+    affected = finding.servers if finding.severity == "problem" else finding.servers[:1]
+    is_current = finding.severity != "note" and finding.ended is None
+    return KINDS[finding.kind].subject == "latency" and is_current and name in affected
+
+
 def _advice(view: HostView, cluster: Condition, state: HealthState) -> str | None:
     """Return the next step for a member without a known fault of its own."""
     if state == "unknown":
@@ -87,22 +112,17 @@ def _advice(view: HostView, cluster: Condition, state: HealthState) -> str | Non
 def _state(facts: ClusterFacts, view: HostView, cluster: Condition) -> tuple[HealthState, str]:
     own = next(row for row in cluster.table if row.server == view.server)
     members, term = cluster.members, "" if cluster.term is None else f" (term {cluster.term})"
-    is_own_doubt = facts.write_doubt is not None and facts.write_doubt.server in (None, view.server)
     if view.is_stopped or view.is_paused:
         return "no_leader", "is not running"
     if own.state == "leader" and members is not None:
         if members.up < members.needed:
             return "unknown", "is leader, but no quorum is seen to follow it"
-        if cluster.has_doubts and is_own_doubt:
-            return "unknown", "is leader, but its latest writes are slow or failing"
         return "healthy", f"is leader{term}, with a quorum"
     if cluster.leader is not None and own.state in ("follower", "lagging"):
         following = f"follows {server(cluster.leader)}{term}"
         if own.state == "lagging":
             return "degraded", f"{following}, but is not up to date"
-        if is_own_doubt or slow_store_seconds(facts, own.server) is not None:
-            return "unknown", f"{following}, but the latest writes are slow or failing"
-        return "healthy", f"{following}, and keeps up"
+        return "healthy", following
     if view.is_spare and own.state == "running":
         return "healthy", "is a running spare"
     is_blind = any(gap.cause in _UNSEEN for gap in facts.leader_unknown[-1:])

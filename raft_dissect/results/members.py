@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.cluster.state.health import follows, is_behind
 from raft_dissect.cluster.state.hosts import is_sending
-from raft_dissect.cluster.thresholds import WRITING_NS
 from raft_dissect.util.addresses import is_place
 from raft_dissect.wire import table
 
@@ -21,7 +20,6 @@ State = Literal[
 Source = Literal["traffic", "estimate", "host", "probe"]
 """`traffic`: Raft messages or TCP. `estimate`: the pattern of encrypted traffic. `host`: the local inspection."""
 
-_LATE_SECONDS = 1.0
 _ABSENT: dict[AbsenceKind, State] = {
     "down": "down",
     "gone": "unreachable",
@@ -94,17 +92,3 @@ def _state(facts: ClusterFacts, found: Health, name: ServerName) -> tuple[State,
         if outcomes
         else ("unknown", None)
     )
-
-
-def slow_response_seconds(facts: ClusterFacts, name: ServerName) -> float | None:
-    """Like `slow_store_seconds`, but also for a very late response whose request the capture cannot identify."""
-    spreads = (pair.follower_seconds for pair in facts.replication if pair.follower == name)
-    longest = max((spread.max for spread in spreads if spread is not None), default=0)
-    return slow_store_seconds(facts, name) or (longest if longest >= _LATE_SECONDS else None)
-
-
-def slow_store_seconds(facts: ClusterFacts, name: ServerName) -> float | None:
-    """Return how long a follower took to persist its latest entries; None unless that was slow, and recent."""
-    end_ns = 0 if facts.end is None else facts.end.time_ns
-    runs = (run for run in facts.slow_stores if run.follower == name and not run.is_over)
-    return next((run.mean_seconds for run in runs if end_ns - run.last.time_ns <= WRITING_NS), None)

@@ -1,6 +1,7 @@
 """What `health` and `report` conclude from the inspections and probes in a capture. Server 1 leads, where any does."""
 
 import json
+import re
 
 import pytest
 
@@ -15,7 +16,7 @@ from tests.support.build.absences import refused, without_server_2
 from tests.support.build.heartbeats import beat, heartbeats
 from tests.support.build.packets import START, Address, Connection
 from tests.support.build.packets import capture as capture_of
-from tests.support.build.scripts import Script, address
+from tests.support.build.scripts import Script, address, command
 from tests.support.build.tcp_fields import sent_at
 from tests.support.build.transformations import by_time, numbered
 from tests.support.drive.command import run, run_on_terminal
@@ -137,6 +138,67 @@ def test_a_voter_that_has_just_closed_its_connection_rules_out_healthy(capture):
     line = run("health", capture(host(1), script.packets(), seconds=4.1)).out
     assert line.startswith("unknown: ")
     assert "but server node2 restarted or disconnected" in line
+
+
+@pytest.mark.parametrize(
+    ("at", "roles", "packets"),
+    [(1, THREE, LEADING), (2, THREE, FOLLOWING), (1, ("voter",), ()), (4, (*THREE, "spare"), ())],
+    ids=["leader", "follower", "single member", "spare"],
+)
+def test_a_process_that_has_just_started_may_be_in_a_restart_loop(capture, at, roles, packets):
+    def started(seconds):
+        return capture(host(at, roles, process=ServerProcess(START + seconds * SECOND)), packets)
+
+    young = run("health", "--local", started(4))
+    assert (young.code, "started only 6 s ago" in young.out) == (12, True)
+    assert not re.search("^healthy|no fault", run("health", started(4)).out)
+    assert run("health", "--local", started(-1)).code == 0
+
+
+def _writes(followers, *latencies, together=1):
+    """Every second, the leader sends `together` entries, 20 ms apart. A latency of None is never over."""
+    script, last, stored = Script(), 1, 1
+    for number, latency in enumerate((5, 5, 5, 5, *latencies)):
+        for step in range(together):
+            time, previous, last = 1000 * number + 20 * step, (2 if last > 1 else 1, last), last + 1
+            for follower in followers:
+                script.at(time).append(1, follower, 2, previous, command(2, 4096))
+        for step in range(together * (latency is not None)):
+            stored += 1
+            for follower in followers:
+                script.at(1000 * number + latency + 20 * step).result(follower, 1, 2, stored)
+        for follower in followers:
+            script.at(1000 * number + 900).append(1, follower, 2, (2, last)).result(follower, 1, 2, stored)
+    return numbered(by_time(script.packets()))
+
+
+@pytest.mark.parametrize(
+    ("latencies", "together", "text", "is_blamed"),
+    [
+        ((679,), 1, "but one write took 67", False),
+        ((679,), 5, "but one write took 67", False),  # one stall delays all writes in flight
+        ((None,), 1, "but a request has been waiting for", False),
+        ((679, 679), 1, "but its latest writes took 67", True),
+        ((679, 5, 5, 5), 1, "no fault found", False),
+    ],
+)
+def test_a_follower_suspects_its_disk_only_from_the_second_slow_write(capture, latencies, together, text, is_blamed):
+    file = capture(host(2, probes={}), _writes([2], *latencies, together=together), seconds=4.1 + len(latencies))
+    line = run("health", file).out
+    assert (text in line, "disk" in line) == (True, is_blamed)
+
+
+@pytest.mark.parametrize(("at", "followers"), [(1, [2, 3]), (2, [2])], ids=["leader", "follower"])
+@pytest.mark.parametrize(("count", "code"), [(0, 0), (1, 12), (5, 10)])
+def test_local_is_not_healthy_while_its_writes_are_slow(capture, at, followers, count, code):
+    assert run("health", "--local", capture(host(at), _writes(followers, *[679] * count), 4 + count)).code == code
+
+
+def test_a_stand_by_that_has_rejected_entries_is_named_until_it_has_caught_up(capture):
+    script = beat(Script(), 0, 3000, 2, 3)
+    script.at(3000).append(1, 4, 2, (1, 1)).result(4, 1, 2, 0, rejected=1)
+    record = health(capture(host(1, (*THREE, "standby")), script.packets(), seconds=3))
+    assert (record["state"], record["catching_up"], states(record)[3]) == ("healthy", [4], "lagging")
 
 
 def test_a_stand_by_that_has_just_returned_leaves_the_cluster_healthy(capture):

@@ -52,6 +52,13 @@ def test_slow_writes_first_raise_a_doubt_and_then_prove_a_fault(tmp_path, is_enc
 
 
 @both_ways
+@pytest.mark.parametrize(("count", "is_blamed"), [(1, False), (2, True)])
+def test_a_disk_is_suspected_only_from_the_second_slow_write(tmp_path, is_encrypted, count, is_blamed):
+    line = run("health", writes(tmp_path / "writes.pcap", [5] * 4 + [679] * count, is_encrypted=is_encrypted)).out
+    assert (line.startswith("unknown: "), "disk" in line) == (True, is_blamed)
+
+
+@both_ways
 def test_one_slow_follower_is_named_but_does_not_delay_commits(tmp_path, is_encrypted):
     file = writes(tmp_path / "writes.pcap", [600] * 5, is_encrypted=is_encrypted, slow=[3])
     (finding,) = (f for f in json.loads(run("report", "--json", file).out)["findings"] if f["severity"] != "note")

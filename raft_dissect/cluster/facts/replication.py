@@ -214,6 +214,8 @@ class SlowStores(NamedTuple):
     """The number of slow writes."""
     mean_seconds: float
     """Their mean latency without the network round trip. In encrypted traffic, this is a lower bound."""
+    is_repeated: bool = True
+    """False if a single stall can have delayed all of them."""
 
 
 class WriteDoubt(NamedTuple):
@@ -228,6 +230,9 @@ class WriteDoubt(NamedTuple):
     client connection for this long, while all other members sent statements.
     """
     server: ServerName | None = None
+    """The server that the doubt is about, unless that is the leader."""
+    is_repeated: bool = False
+    """With `slow`: whether it rests on more than a single stall."""
 
 
 class Written(NamedTuple):

@@ -39,7 +39,7 @@ _RECENT_NS = 15 * SECOND_NS
 """An abandoned connection attempt is reported several seconds late."""
 _SHORT_NS = 3 * SECOND_NS
 _STABLE_NS = 10 * SECOND_NS
-"""How long a voter must stay up after an outage before the cluster is healthy again."""
+"""How long a server must stay up after its start or an outage before it counts as healthy."""
 _TURNED_AWAY = 6
 """So many short connections are more than API requests explain. A rejected server reconnects about once a second."""
 
@@ -71,7 +71,7 @@ def with_hosts(
     matches = [sum(bool(facts.server(name)) for name, _ in each) for facts, each in zip(clusters, lists, strict=True)]
 
     def completed(facts: ClusterFacts) -> ClusterFacts:
-        views = [_view(inspection, facts.listed) for inspection in current]
+        views = [_view(inspection, facts.listed, end_ns) for inspection in current]
         if len(views) == 1:  # merged captures also have packets that never arrived at this host
             attempts = _attempts(views[0], facts.listed, observations, unreached, end_ns)
             sender = _transfer_from(views[0], facts.listed, observations, end_ns)
@@ -212,12 +212,14 @@ def is_unreachable(facts: ClusterFacts, view: HostView) -> bool:
     return is_deaf or lacks_address(facts, view) or is_uncontacted(facts, view) or is_blocked(facts, view)
 
 
-def _view(inspection: Inspection, listed: Sequence[ListedServer]) -> HostView:
+def _view(inspection: Inspection, listed: Sequence[ListedServer], end_ns: int) -> HostView:
     facts = inspection.facts
     names = {member.address: name for name, member in listed}
     own = facts.own and names.get(facts.own.address, hosts_of(facts.own)[0])
     probes = tuple((names[probe.address], probe) for probe in facts.probes or () if probe.address in names)
-    return HostView(own, facts, inspection.first, inspection.place, probes)
+    age_ns = _STABLE_NS if facts.process is None else max(end_ns - facts.process.started_ns, 0)
+    young_seconds = age_ns / SECOND_NS if age_ns < _STABLE_NS else None
+    return HostView(own, facts, inspection.first, inspection.place, probes, young_seconds=young_seconds)
 
 
 def _peers(view: HostView, listed: Sequence[ListedServer]) -> dict[str, ServerName]:

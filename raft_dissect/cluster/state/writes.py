@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from raft_dissect.tls.estimates.links import EncryptedLink
 
 _MIN_SAMPLES = 10
+_REPEATED = 4
+"""So many slow statements in a row are more than the clients that one stall usually delays."""
 
 
 def with_writes(facts: ClusterFacts, evidence: Evidence, progresses: Sequence[Progress]) -> ClusterFacts:
@@ -64,11 +66,34 @@ def with_estimated_writes(facts: ClusterFacts, evidence: Evidence, links: Iterab
 
 
 def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
-    """Add a `write_doubt` if Raft is sound, but an inspected host shows that expected writes do not take place."""
-    if facts.write_doubt is not None or facts.current_leader is None:
+    """Add a `write_doubt` if an inspected follower is slow, or a host shows that expected writes do not take place."""
+    if facts.current_leader is None:
         return facts
-    doubts = (_of_host(facts, evidence, view, facts.current_leader.leader) for view in facts.hosts)
-    return facts._replace(write_doubt=next(filter(None, doubts), None))
+    leader = facts.current_leader.leader
+    own = _of_follower(facts, evidence, facts.hosts[0].server) if len(facts.hosts) == 1 else None
+    missed = (_of_host(facts, evidence, view, leader) for view in facts.hosts)
+    return facts._replace(write_doubt=own or facts.write_doubt or next(filter(None, missed), None))
+
+
+def current_slow_stores(facts: ClusterFacts) -> dict[ServerName, SlowStores]:
+    """Return the runs of slow writes that include the current leader's latest entries, by follower."""
+    leader, end = facts.current_leader, facts.end
+    if leader is None or end is None:
+        return {}
+    runs = (run for run in facts.slow_stores if run.leader == leader.leader and not run.is_over)
+    return {run.follower: run for run in runs if _is_current(run.last.time_ns, end.time_ns)}
+
+
+def _of_follower(facts: ClusterFacts, evidence: Evidence, name: ServerName | None) -> WriteDoubt | None:
+    """Judge a follower by its own writes, because it cannot see whether the others are faster."""
+    if name is not None and (run := current_slow_stores(facts).get(name)) is not None:
+        return WriteDoubt("slow", run.mean_seconds, name, run.is_repeated)
+    end_ns = evidence.end.time_ns
+    for pair in facts.replication:
+        since_ns = pair.behind_since_ns if pair.follower == name else None
+        if since_ns is not None and end_ns - since_ns >= LONG_NS and not evidence.drops.within(since_ns, end_ns):
+            return WriteDoubt("unanswered", (end_ns - since_ns) / 1e9, name)
+    return None
 
 
 def _of_host(facts: ClusterFacts, evidence: Evidence, view: HostView, leader: ServerName) -> WriteDoubt | None:
@@ -125,6 +150,7 @@ def _slow_stores(
                 is_over=run.is_over,
                 writes=run.writes,
                 mean_seconds=mean,
+                is_repeated=run.is_repeated,
             )
 
 
@@ -154,16 +180,17 @@ def _slow(
 ) -> Iterator[WriteDoubt]:
     """Yield a doubt if the latest write was slow, as the followers or the clients show it."""
     end_ns = evidence.end.time_ns
-    runs = (run for run in facts.slow_stores if run.leader == leader and not run.is_over)
-    slow = {run.follower: run for run in runs if _is_current(run.last.time_ns, end_ns)}
+    slow = current_slow_stores(facts)
     if slow and stalls_commits(facts, leader, slow, evidence.end):
-        yield WriteDoubt("slow", min(run.mean_seconds for run in slow.values()))
+        is_repeated = any(run.is_repeated for run in slow.values())
+        yield WriteDoubt("slow", min(run.mean_seconds for run in slow.values()), is_repeated=is_repeated)
     for clients in activities:
         if clients.latencies and clients.latencies[-1] >= SLOW_NS and _is_current(clients.written.last_ns, end_ns):
             followers = (pair.follower for pair in facts.replication if pair.leader == leader)
             network = max((_round_trip(leader, name, facts, evidence) for name in followers), default=0)
-            if clients.latencies[-1] - network * 1e9 >= SLOW_NS:
-                yield WriteDoubt("slow", clients.latencies[-1] / 1e9)
+            are_slow = [latency - network * 1e9 >= SLOW_NS for latency in [*clients.latencies][-_REPEATED:]]
+            if are_slow[-1]:
+                yield WriteDoubt("slow", clients.latencies[-1] / 1e9, is_repeated=sum(are_slow) == _REPEATED)
 
 
 def _is_current(time_ns: int, end_ns: int) -> bool:
