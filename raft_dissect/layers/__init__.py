@@ -15,6 +15,7 @@ from raft_dissect.layers.messages import (
 from raft_dissect.layers.openings import DqliteClient, DqliteHandshake, RaftHandshake
 from raft_dissect.layers.ports import bind, unbind
 from raft_dissect.layers.structure import Configuration, Entry, Server
+from raft_dissect.layers.writing import extend_writers
 from raft_dissect.wire.client_codec import Value
 
 __all__ = [
@@ -40,3 +41,5 @@ __all__ = [
     "from_message",
     "unbind",
 ]
+
+extend_writers()

@@ -9,13 +9,10 @@ from scapy.config import conf
 from scapy.layers.inet import TCP
 
 from raft_dissect import wire
-from raft_dissect.layers.frames import MessageFrame
 from raft_dissect.layers.structure import Structure, by_name
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from scapy.fields import AnyField
     from scapy.packet import Packet
 
@@ -119,28 +116,16 @@ class Raft(Structure):
         _, (data,), state = super().__reduce__()
         return _unpickled, (type(self), data, self.value("layout"), state, self.evidence, self.pair, self.envelope)
 
-    def _outermost_envelope(self) -> Envelope | None:
+    def outermost_envelope(self) -> Envelope | None:
         """Return the envelope, unless the layer has been stacked on headers of its own."""
         return self.envelope if self.underlayer is None else None
-
-    def __iter__(self) -> Iterator[Any]:
-        """Yield the packets that this one stands for, as `wrpcap` does: whole frames if it came from a session."""
-        envelope = self._outermost_envelope()
-        packets = super().__iter__()
-        if envelope is None:
-            return packets
-        return (MessageFrame.of(frame, self) for packet in packets for frame in envelope.frames(packet))
-
-    def do_build(self) -> bytes:
-        """Scapy's hook: build the layer without its envelope, which Scapy's version would get from `__iter__`."""
-        return super().do_build() if self.explicit else next(super().__iter__()).do_build()
 
     def _first_frame(self) -> Packet:
         assert self.envelope is not None
         return next(self.envelope.frames(self))
 
     def _has_header(self, cls: Any) -> bool:
-        envelope = self._outermost_envelope()
+        envelope = self.outermost_envelope()
         return envelope is not None and any(cls in (layer, layer.__name__) for layer in envelope.layers)
 
     def haslayer(self, cls: Any, _subclass: bool | None = None) -> int:
@@ -155,7 +140,7 @@ class Raft(Structure):
 
     def sprintf(self, fmt: str, relax: int = 1) -> str:
         """Scapy's hook, which `sessions()` uses: also format the fields of the synthesized headers."""
-        if self._outermost_envelope() is not None and _HEADER_DIRECTIVE.search(fmt):
+        if self.outermost_envelope() is not None and _HEADER_DIRECTIVE.search(fmt):
             headers = self._first_frame()
             fmt = _HEADER_DIRECTIVE.sub(lambda directive: headers.sprintf(directive[0]), fmt)
         return super().sprintf(fmt, relax)

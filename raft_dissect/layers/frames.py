@@ -6,10 +6,8 @@ evidence about the network.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from scapy.config import conf
-from scapy.data import DLT_EN10MB
 from scapy.layers.inet import IP, TCP
 from scapy.layers.inet6 import IPv6
 from scapy.layers.l2 import Ether
@@ -23,7 +21,6 @@ if TYPE_CHECKING:
 
     from scapy.packet import Packet
 
-    from raft_dissect.layers.base import Raft
     from raft_dissect.values import Event, Message, Stream
 
 _MAX_SEGMENT = 65_000
@@ -32,32 +29,6 @@ _NO_MAC = "00:00:00:00:00:00"
 _SEQUENCES = 1 << 32
 _STREAM_SPACING = 0x9E3779B1
 """Separates the sequence numbers of streams, so that a reader can detect reused ports."""
-
-
-class MessageFrame(Ether):
-    """A frame that iterating over a session's message yields.
-
-    It has that message's `frame`, `stream`, `src`, `dst` and `evidence`, so `src` and `dst` are not its MAC addresses.
-    """
-
-    __slots__ = ["evidence", "frame", "stream"]
-
-    @classmethod
-    def of(cls, frame: Packet, message: Raft) -> MessageFrame:
-        """Return a frame with the headers and the payload of `frame`, which must not be used any more."""
-        marked = cls(**frame.fields)
-        marked.add_payload(frame.payload)
-        marked.time, marked.wirelen = frame.time, frame.wirelen
-        marked.evidence, marked.frame, marked.stream = message.evidence, message.frame, message.stream
-        return marked
-
-    def __getattr__(self, name: str) -> Any:
-        if name in ("src", "dst") and (evidence := getattr(self, "evidence", None)) is not None:
-            return str(evidence.stream.source if name == "src" else evidence.stream.destination)
-        return super().__getattr__(name)
-
-
-conf.l2types.register_layer2num(DLT_EN10MB, MessageFrame)
 
 
 class Envelope(NamedTuple):

@@ -13,7 +13,7 @@ from scapy.layers.inet6 import IPv6
 from scapy.layers.l2 import Ether
 from scapy.packet import Packet, ls
 from scapy.sendrecv import sniff
-from scapy.utils import rdpcap, wrpcap
+from scapy.utils import PcapWriter, rdpcap, wrpcap, wrpcapng
 
 import raft_dissect
 from raft_dissect import RaftSession, layers
@@ -24,7 +24,7 @@ from tests.support.captures import packets
 from tests.support.drive import wireshark
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
     from pathlib import Path
 
     from scapy.plist import PacketList
@@ -132,6 +132,29 @@ def test_tshark_shows_the_same_messages_in_a_written_session(tmp_path: Path) -> 
         for name in ("original", "written")
     )
     assert written == original != []
+
+
+@pytest.mark.parametrize("write", [wrpcap, wrpcapng])
+@pytest.mark.parametrize("collect", [tuple, iter])
+def test_any_iterable_of_messages_can_be_written(
+    collect: Callable[[PacketList], object], write: Callable[[str, object], None], tmp_path: Path
+) -> None:
+    write(str(tmp_path / "written"), collect(sniffed("s1-canon-0.18.1.pcap", tmp_path)))
+    assert read(tmp_path / "written") == read(tmp_path / "original") != {}
+
+
+def test_other_packets_are_written_as_scapy_does(tmp_path: Path) -> None:
+    stacked = IP(src="127.0.0.1", dst="127.0.0.1", ttl=(1, 2)) / TCP() / sniffed("s1-canon-0.18.1.pcap", tmp_path)[0]
+    with PcapWriter(str(tmp_path / "written")) as writer:
+        writer.write([stacked])
+        writer.write(bytes(stacked))
+    assert [(type(packet), packet.ttl) for packet in rdpcap(str(tmp_path / "written"))] == [(IP, 1), (IP, 2), (IP, 1)]
+
+
+def test_iterating_over_a_sessions_packet_yields_the_message(tmp_path: Path) -> None:
+    """`send()` and `sniff(offline=packets)` iterate too."""
+    vote = sniffed("s1-canon-0.18.1.pcap", tmp_path)[0]
+    assert [(type(packet), bytes(packet), packet.frame) for packet in vote] == [(RequestVote, bytes(vote), 13)]
 
 
 def test_a_selection_can_be_written(tmp_path: Path) -> None:
