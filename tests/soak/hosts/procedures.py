@@ -1,7 +1,8 @@
-"""Two promises of the manual: probes leave a cluster unchanged, and the recipe for ssh works."""
+"""Promises of the manual: probes leave a cluster unchanged and cause no finding, and the recipe for ssh works."""
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shlex
@@ -9,6 +10,7 @@ import shutil
 import subprocess
 import sys
 from collections import Counter
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -18,16 +20,18 @@ from tests.support.paths import ROOT
 from tests.support.rig.stored import stored_term
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from tests.soak.hosts.lab import Lab
 
 _ROUNDS = 1000
-_PROBES = f"""
+_PROBES = """
 import sys
 sys.path.insert(0, sys.argv[1])
 from raft_dissect.host.probes import Api, probe
 from raft_dissect.values import Member
-members = [Member(address, "voter") for address in sys.argv[3:]]
-rounds = (probe(members, api=Api() if sys.argv[2] == "1" else None) for _ in range({_ROUNDS}))
+members = [Member(address, "voter") for address in sys.argv[4:]]
+rounds = (probe(members, api=Api() if sys.argv[2] == "1" else None) for _ in range(int(sys.argv[3])))
 print(sum(found.outcome == "responded" for each in rounds for found in each))
 """
 _VARYING_FILES = 10
@@ -44,6 +48,52 @@ exec {sshd} -i -f {folder}/sshd_config
 """
 
 
+@contextmanager
+def _recorder(lab: Lab, host: int) -> Iterator[Path]:
+    """Yield the directory of a recorder that runs at a member."""
+    directory = lab.folder / f"recorder{host}"
+    command = [*lab.at(host), *lab.program, "record", "--dir", str(directory)]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as recorder:
+        try:
+            clock.require("the recorder", lambda: any(directory.glob("ring/*.gz")), 60)
+            yield directory
+            if recorder.poll() is not None:
+                raise OSError(f"the recorder at member {host} has exited")
+        finally:
+            recorder.terminate()
+
+
+def _probe(lab: Lab, host: int, rounds: int) -> int:
+    """Probe all members from one of them, and return the number of responses."""
+    addresses = [lab.network.endpoint(member, lab.cluster.port) for member in lab.members]
+    arguments = [lab.program[-1], str(int(lab.is_lxd)), str(rounds), *addresses]
+    command = [*lab.network.command(host), sys.executable, "-c", _PROBES, *arguments]
+    return int(subprocess.run(command, capture_output=True, check=True, timeout=600).stdout)
+
+
+def failing_probes(lab: Lab) -> None:
+    """The followers need no connection to each other. One rejects the other's probes, and then misses its ARP too."""
+    first, second, third = lab.members
+    with _recorder(lab, first) as at_leader, _recorder(lab, second) as at_prober:
+        lab.network.firewall(third, "-s", lab.network.ip(second), "-p", "tcp", "--syn", "-j", "REJECT")
+        responses = 0
+        for _ in range(5):
+            responses += _probe(lab, second, 1)
+            clock.sleep(2)
+        for host in (second, third):
+            lab.situation.run(0, "bridge", "link", "set", "dev", lab.network.port(host), "isolated", "on")
+        lab.situation.run(second, "ip", "neighbour", "flush", "to", lab.network.ip(third))
+        responses += _probe(lab, second, 3)
+        clock.sleep(8)
+    for directory in (at_leader, at_prober):
+        command = [*lab.program, "report", "--json", *map(str, sorted(directory.glob("ring/*.gz")))]
+        findings = json.loads(subprocess.run(command, capture_output=True, check=False).stdout)["findings"]
+        found = [finding["text"] for finding in findings if finding["severity"] != "note"]
+        found += [path.parent.name for path in directory.rglob("manifest.json")]
+        verdict = "FALSE" if found else "ok" if responses == 2 * 8 else "ERROR"
+        lab.results.append(Result(directory.name, verdict, f"{responses} responses; {found or 'no finding'}"))
+
+
 def thousand_probes(lab: Lab) -> None:
     """The second member probes all, while a recorder runs at the leader."""
     first, second, _ = lab.members
@@ -52,24 +102,15 @@ def thousand_probes(lab: Lab) -> None:
         terms = [stored_term(lab.data(host)) for host in lab.members]
         return lab.roles()[1:], terms, [len(os.listdir(f"/proc/{lab.cluster.process(h)}/fd")) for h in lab.members]
 
-    directory = lab.folder / "recorder"
-    command = [*lab.at(first), *lab.program, "record", "--dir", str(directory)]
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as recorder:
-        try:
-            clock.require("the recorder", lambda: any(directory.glob("ring/*.gz")), 60)
-            before, logged = state(), len(lab.cluster.output(first))
-            addresses = [lab.network.endpoint(host, lab.cluster.port) for host in lab.members]
-            arguments = [lab.program[-1], str(int(lab.is_lxd)), *addresses]
-            probing = [*lab.network.command(second), sys.executable, "-c", _PROBES, *arguments]
-            responses = int(subprocess.run(probing, capture_output=True, check=True, timeout=600).stdout)
-            clock.sleep(5)
-            after, is_recording = state(), recorder.poll() is None
-        finally:
-            recorder.terminate()
+    with _recorder(lab, first) as directory:
+        before, logged = state(), len(lab.cluster.output(first))
+        responses = _probe(lab, second, _ROUNDS)
+        clock.sleep(5)
+        after = state()
     incidents = [path.name for path in directory.rglob("manifest.json")]
     lines = Counter(re.sub(r"\d+", "N", line) for line in lab.cluster.output(first)[logged:].splitlines())
     has_leak = any(new - old > _VARYING_FILES for old, new in zip(before[2], after[2], strict=True))
-    is_unchanged = responses == 3 * _ROUNDS and before[:2] == after[:2] and is_recording and not (incidents or has_leak)
+    is_unchanged = responses == 3 * _ROUNDS and before[:2] == after[:2] and not (incidents or has_leak)
     output = (
         f"{responses} responses; roles, terms and open files {before} -> {after}; {len(incidents)} incidents; "
         f"the leader logged {lines.most_common(2) or 'nothing'}"

@@ -16,14 +16,15 @@ from tests.drills import clock
 from tests.drills.situation import Situation
 from tests.drills.situations import SITUATIONS, field_faults
 from tests.drills.truth import Surroundings
-from tests.soak.hosts.lab import DEGRADED, HEALTHY, NO_LEADER, Scenario, Truth
-from tests.soak.hosts.procedures import ssh_recipe, thousand_probes
+from tests.soak.hosts.lab import DEGRADED, HEALTHY, NO_LEADER, Result, Scenario, Truth
+from tests.soak.hosts.procedures import failing_probes, ssh_recipe, thousand_probes
 
 if TYPE_CHECKING:
     from tests.soak.hosts.lab import Lab
 
 _SETTLE_SECONDS = 12
-_NO_FAULT = Truth([HEALTHY], elsewhere="^healthy|no fault found|running spare")
+_NO_FAULT = Truth([HEALTHY], elsewhere="^(?!.*disk)(healthy|.*(no fault found|running spare|but one write took))")
+"""On a busy machine, a single write of a healthy cluster can be slow. That rules out `healthy`, and blames nobody."""
 _GO, _LXD = ("go-tls",), ("lxd",)
 _STANDBY = 1
 _PIDFD_GETFD = 438
@@ -225,6 +226,25 @@ def incomplete_upgrade(lab: Lab) -> None:
     lab.expect(Truth([DEGRADED], [victim], elsewhere="incomplete upgrade|upgrade is incomplete"), others)
 
 
+def restart_loop(lab: Lab) -> None:
+    """Each check starts just after a restart, and the process outlives the shortest watch."""
+    victim = lab.members[2]
+    for option in ("--probe", "--local"):
+        lab.inflict("kill", victim)
+        lab.cluster.launch(victim)
+        clock.sleep(1)
+        code, output, seconds = lab.health(victim, option, "--for", "4")
+        is_named = code != HEALTHY and "started only" in output
+        lab.results.append(Result(f"at {victim}* {option}", "ok" if is_named else "MISSED", output, seconds))
+
+
+def lagging_standby(lab: Lab) -> None:
+    """Only the leader sees how far a member is behind."""
+    leader, *_, standby = lab.members
+    lab.inflict_situation(standby)
+    _expect_later(lab, Truth([HEALTHY], [standby], elsewhere="a non-voter, is still catching up"), [leader])
+
+
 def _of_drills(name: str, cause: str, elsewhere: str | None = None) -> Scenario:
     def play(lab: Lab) -> None:
         lab.inflict_situation(lab.members[2])
@@ -248,6 +268,9 @@ SCENARIOS = {
     "changed-address": Scenario(changed_address),
     "slow-disks": Scenario(slow_disks, loaded=True),
     "ssh": Scenario(ssh_recipe, products=_GO),
+    "failing-probes": Scenario(failing_probes, products=_GO),
+    "lagging-standby": Scenario(lagging_standby, 4, _GO, situation=SITUATIONS["slow-link"]),
+    "restart-loop": Scenario(restart_loop, products=_GO),
     "incomplete-upgrade": Scenario(incomplete_upgrade, 4, _LXD),
     "reinstalled": Scenario(reinstalled, products=_LXD),
     "hosts-off": Scenario(hosts_off, products=_GO),
