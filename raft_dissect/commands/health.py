@@ -415,6 +415,7 @@ def _print_conditions(found: Sequence[Condition], options: argparse.Namespace, c
     from raft_dissect.commands.run import screen
     from raft_dissect.report.health import health_lines, health_record, member_table, worst
     from raft_dissect.report.nagios import plugin_lines
+    from raft_dissect.report.text.terminal import wrapped
 
     lines, (style, width) = health_lines(found, clock, names), screen()
     with ignore_broken_pipe():
@@ -424,5 +425,8 @@ def _print_conditions(found: Sequence[Condition], options: argparse.Namespace, c
             print("\n".join(plugin_lines(found, lines)))
         else:
             for condition, line in zip(found, lines, strict=True):
-                print(line, *(() if width is None else member_table(condition, names, style, width)), sep="\n")
+                if width is None:
+                    print(line)
+                else:
+                    print(*wrapped(line, width, "", ""), *member_table(condition, names, style, width), sep="\n")
     return HEALTH[worst(found)]

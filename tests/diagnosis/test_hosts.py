@@ -459,13 +459,13 @@ def test_the_report_of_a_bundle_has_the_names_ids_and_roles_of_the_member_table(
 def test_the_table_appears_only_on_a_terminal_and_fits_it(capture):
     file = capture(host(2, probes={3: "refused"}), FOLLOWING)
     assert len(run("health", file).lines) == 1
-    assert [line.split() for line in run_on_terminal("health", file, env={"NO_COLOR": "1"}).lines[1:]] == [
+    assert [line.split() for line in run_on_terminal("health", file, env={"NO_COLOR": "1"}).lines[-4:]] == [
         ["member", "address", "id", "role", "state", "source"],
         ["node1", "10.0.0.1:9001", "1", "voter", "leader", "traffic"],
         ["node2", "10.0.0.2:9001", "2", "voter", "follower", "traffic"],
         ["node3", "10.0.0.3:9001", "3", "voter", "down", "probe"],
     ]
-    narrow = run_on_terminal("health", file, columns=48, env={"NO_COLOR": "1"}).lines[1:]
+    narrow = run_on_terminal("health", file, columns=48, env={"NO_COLOR": "1"}).lines
     assert max(map(len, narrow)) <= 48
 
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from raft_dissect.capture.detection.servers import LocalServer, Scan
 
 _EXPLICIT = (
-    "--pid PID       a server that was not recognised; `ss -tlnp` lists the processes that listen",
+    "--pid PID       a server that was not recognized; find it with `ss -tlnp`",
     "-i IFACE        the packets on an interface, of servers on any host",
     "--process NAME  a server that will start later",
 )
@@ -54,9 +54,8 @@ def select_server(scan: Scan, pid: int | None, ports: Collection[int] | None) ->
     if scan.denied and os.geteuid() != 0:
         reasons.append("the processes of other users are visible only with sudo")
     why = f" ({'; '.join(reasons)})" if reasons else ""
-    raise SelectionError(
-        f"no running Raft server found on this host{why}; start it, or use --pid, -i or --process", _EXPLICIT
-    )
+    advice = f"{'' if reasons else 'start it, or '}use --pid, -i or --process"
+    raise SelectionError(f"no running Raft server found on this host{why}; {advice}", _EXPLICIT)
 
 
 def title(server: LocalServer) -> str:
