@@ -10,14 +10,13 @@ from raft_dissect.anonymous import clients, messages
 from raft_dissect.anonymous.identifiers import Identifiers
 from raft_dissect.anonymous.overlay import Overlay
 from raft_dissect.anonymous.payloads import Payloads
+from raft_dissect.anonymous.plain_clients import PlainClients
 from raft_dissect.anonymous.plain_messages import PlainMessages
 from raft_dissect.anonymous.plain_packets import PlainPackets
 from raft_dissect.anonymous.positions import Positions
 from raft_dissect.content.writes import SAMPLES
 from raft_dissect.streams import Engine
-from raft_dissect.util import bounded
 from raft_dissect.values import Diagnostic, Message, StreamOpened
-from raft_dissect.values.clients import ClientExchange, ClientMessage
 from raft_dissect.wire.table import PREAMBLE_LENGTH
 
 if TYPE_CHECKING:
@@ -28,11 +27,10 @@ if TYPE_CHECKING:
     from raft_dissect.streams.segments import Segment
     from raft_dissect.values import Event, Packet
     from raft_dissect.values.batches import MessageBatch, PacketBlock
+    from raft_dissect.values.clients import ClientMessage
     from raft_dissect.wire import Handshake
 
 _MAX_HANDSHAKE = 8192
-_MAX_CACHED = 1024
-"""Maximum size in bytes of a client message whose replacement is cached."""
 
 
 class Streams:
@@ -48,10 +46,10 @@ class Streams:
         self._overlays: defaultdict[int, Overlay] = defaultdict(Overlay)
         self._with_addresses: list[tuple[int, int, Callable[[Names], bytes]]] = []
         self._unverified: list[tuple[int, int, int, bytes]] = []  # client messages: stream, start, end, new bytes
-        self._client_cache: dict[tuple[object, ...], bytes] = {}  # most client messages repeat
         self._handshakes: dict[int, tuple[int, Handshake]] = {}  # not written yet, with their positions
         self._broken_handshakes: dict[int, tuple[int, str]] = {}  # likewise, with the malformed part
         self._positions = Positions(self._engine, self._client_message)
+        self._plain_clients = PlainClients(self._overlays, self._identifiers, self._client_message)
         self._plain_packets = PlainPackets(seen)
         self._plain_messages = PlainMessages(self._overlays, self._payloads, self._handshakes, self._broken_handshakes)
 
@@ -137,12 +135,7 @@ class Streams:
         """Process events, and then the messages of clients."""
         for event in events:
             self._event(event)
-        for exchange in self._engine.take_clients():
-            if isinstance(exchange, ClientExchange):
-                if exchange.is_last:
-                    self._client_message(exchange.request)
-                if exchange.response is not None:
-                    self._client_message(exchange.response)
+        self._plain_clients.take(self._engine.take_clients())
 
     def _diagnostic(self, diagnostic: Diagnostic) -> None:
         stream, offset, malformed = diagnostic.stream, diagnostic.offset, diagnostic.malformed
@@ -173,10 +166,7 @@ class Streams:
 
     def _client_message(self, message: ClientMessage) -> None:
         stream, start = message.stream.number, message.position
-        key = message.is_request, message.type, message.schema, message.missing, message.body
-        part = self._client_cache.get(key) or clients.whole(message, self._identifiers)
-        if isinstance(part, bytes) and len(part) <= _MAX_CACHED:
-            bounded.put(self._client_cache, key, part)
+        part = clients.whole(message, self._identifiers)
         if part is not None:
             self._put(stream, start, part)
         else:

@@ -9,11 +9,16 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raft_dissect.anonymous import Anonymizer
+from raft_dissect.anonymous import Anonymizer, clients
+from raft_dissect.anonymous.identifiers import Identifiers
+from raft_dissect.anonymous.plain_clients import PlainClients
 from raft_dissect.streams.checksum import checksum
-from raft_dissect.values import Packet
+from raft_dissect.values import Packet, Place
 from raft_dissect.values.batches import PacketBlock
+from raft_dissect.values.clients import ClientMessage
 from raft_dissect.wire import table
+from raft_dissect.wire.client_codec import HEAD, Value, encode_request, encode_response
+from raft_dissect.wire.client_table import ROWS_DONE, ROWS_GO_ON
 from tests.support import captures
 from tests.support.build import canary_packets
 from tests.support.build.canaries import Canaries
@@ -124,3 +129,36 @@ def test_any_change_in_a_header(link: int, wrap: Callable[[bytes], bytes]) -> No
     pseudo_header = _v4(b"")[12:] + struct.pack(">HH", 6, len(segment))
     segment = segment[:16] + checksum(pseudo_header + segment) + segment[18:]
     assert_same(capture(_changed(wrap(segment) + b"padding", random.Random(0)), link=link))
+
+
+VALUES = (
+    *(Value(1, -7), Value(2, 0.5), Value(3, "é" * 4), Value(3, ""), Value(4, b"blob" * 3), Value(4, b"")),
+    *(Value(5, None), Value(9, 1 << 31), Value(10, "2024-01-01"), Value(11, True)),
+)
+STATEMENT = {"database": 1, "statement": 2}
+REQUESTS = {
+    "SQL": encode_request("EXEC_SQL", {"database": 1, "sql": "SELECT a, 'b' -- c", "parameters": VALUES}),
+    "prepared": encode_request("QUERY", {**STATEMENT, "parameters": VALUES[:3]}),
+    "schema 1": encode_request("EXEC", {**STATEMENT, "parameters": VALUES[2:7]}, schema=1),
+    "no parameters": encode_request("EXEC", STATEMENT),
+}
+RESPONSES = {
+    "rows": encode_response("ROWS", {"columns": tuple("abcde"), "rows": (VALUES[:5], VALUES[5:]), "end": ROWS_GO_ON}),
+    "wide row": encode_response("ROWS", {"columns": ("a",) * 17, "rows": (VALUES[:1] * 17,), "end": ROWS_DONE}),
+    "no columns": encode_response("ROWS", {"columns": (), "rows": (), "end": ROWS_DONE}),
+    "result": encode_response("RESULT", {"last_insert_id": 77, "rows_affected": 3}),
+}
+
+
+@pytest.mark.parametrize("name", [*REQUESTS, *RESPONSES])
+def test_any_change_in_a_client_message(name: str) -> None:
+    """The fast path rebuilds exactly the messages that can be decoded, and to the same bytes."""
+    names = Identifiers()
+    plain = PlainClients({}, names, print)
+    for data in _changed((REQUESTS | RESPONSES)[name], random.Random(0)):
+        _, type_, schema, _ = HEAD.unpack_from(data)
+        for body in (data[HEAD.size :], data[HEAD.size : -8], data[HEAD.size :] + b"trailing"):
+            message = ClientMessage(None, 0, Place(0, 0), type_, schema, body)
+            message.is_request = name in REQUESTS
+            expected = clients.whole(message, names)
+            assert plain.rebuilt(message) == (expected if isinstance(expected, bytes) else None), body
