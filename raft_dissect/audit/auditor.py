@@ -79,7 +79,7 @@ class ClusterAudit:
         self.judge = NamedJudge(
             [rule for rule in RULES if rule.id not in off],
             self._found,
-            lambda: bool(self.analysis.duplicates.facts()),
+            lambda: any(self._servers.directory.duplicates()),
         )
         self._groups: list[Group]
         self._fast_path: FastPath
@@ -296,7 +296,7 @@ class ClusterAudit:
             for group in self._groups:
                 group.end(facts)
         self.judge.finish()
-        duplicates = self.analysis.duplicates.facts()
+        duplicates = list(self._servers.directory.duplicates())
         if duplicates:
             self.judge.retract(min(duplicate.place for duplicate in duplicates))
 

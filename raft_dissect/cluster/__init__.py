@@ -7,6 +7,7 @@ tracks similar state but keeps only what is proven, so the two are deliberately 
 from raft_dissect.cluster.analysis import Analysis
 from raft_dissect.cluster.clusters import Clusters
 from raft_dissect.cluster.facts import ClusterFacts
-from raft_dissect.cluster.servers.identity import Identities, Identity
+from raft_dissect.cluster.servers.directory import Identity
+from raft_dissect.cluster.servers.identity import Identities
 
 __all__ = ["Analysis", "ClusterFacts", "Clusters", "Identities", "Identity"]

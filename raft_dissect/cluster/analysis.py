@@ -30,7 +30,6 @@ from raft_dissect.cluster.replication.membership import Membership
 from raft_dissect.cluster.replication.steady import SteadyState
 from raft_dissect.cluster.replication.tracker import Replication
 from raft_dissect.cluster.servers.compatibility import incompatibilities
-from raft_dissect.cluster.servers.duplicates import DuplicateDetector
 from raft_dissect.cluster.servers.registry import Servers
 from raft_dissect.cluster.state.backlogs import from_responses
 from raft_dissect.cluster.state.conclusions import concluded
@@ -93,7 +92,6 @@ class Analysis:
         self.flows = Flows(self.servers)
         self.paths = Paths(self.servers)
         self.reach = Reachability(self.paths.has_left)
-        self.duplicates = DuplicateDetector()
         self.unread = UnreadStreams()
         # `terms` runs late, because the trackers before it compare a message with the earlier terms.
         self._hooks = _hooks(
@@ -202,7 +200,6 @@ class Analysis:
             self._direction(message) if direction is None or type_ == table.INSTALL_SNAPSHOT else direction
         )
         sender.seen(message)
-        self.duplicates.opened(stream, sender, message.place)
         flow.count(table.MESSAGE_NAMES[type_], message.preamble.header_length, message.payload_length)
         for hook in self._hooks[type_]:
             hook(message, sender, receiver)
@@ -234,7 +231,6 @@ class Analysis:
         self.servers.identities.opened(stream)
         self.paths.stream(stream, place)
         sender, receiver = self.servers.sender(stream), self.servers.receiver(stream)
-        self.duplicates.opened(stream, sender, place)
         self.elections.opened(sender, receiver)
         self.replication.opened(sender, receiver)
         if self.servers.restarts.opened(stream, sender, receiver, place):
@@ -274,7 +270,7 @@ class Analysis:
         servers = self.servers.facts(since_ns)
         configurations = self.membership.history.facts(since_ns)
         changed_ns = None if since_ns is None else self._changed_ns(end_ns)
-        directory = self.paths.topology().directory
+        directory = self.servers.directory
         unreached = directory.dated(self.reach.facts(directory.tried))
         unproven = [failure for failure in unreached if failure.kind in _NO_ANSWER] if self.paths.are_one_way else []
         is_led = bool(leaderships) and leaderships[-1].ended_by == "capture_end"
@@ -313,7 +309,7 @@ class Analysis:
             election_timeout_seconds=timeout.seconds,
             election_timeout_bounds=(timeout.at_least, timeout.at_most),
             backlogs=tuple(from_responses(lags_without_requests(progresses, end), end)) if counted else (),
-            two_hosts=self.duplicates.facts() if counted else (),
+            two_hosts=tuple(directory.duplicates()) if counted else (),
             address_changes=self.membership.history.address_changes(),
         )
         if not concludes:

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.cluster.encrypted.discovery import EncryptedClusters
 from raft_dissect.cluster.network.evidence import Evidence, topology
-from raft_dissect.cluster.servers.directory import Binding, Directory, hosts_of
+from raft_dissect.cluster.servers.directory import Directory, hosts_of
 from raft_dissect.cluster.state.hosts import with_hosts, with_unstable
 from raft_dissect.cluster.state.writes import with_host_doubts, with_writes
 from raft_dissect.content.writes import Samples
 from raft_dissect.diagnosis import diagnose
 from raft_dissect.diagnosis.causes import flattened
 from raft_dissect.results.model import MAX_DIAGNOSTICS, CaptureFacts, Report
-from raft_dissect.util.addresses import split
+from raft_dissect.util.addresses import port_number
 from raft_dissect.values import Diagnostic, Endpoint, Place
 
 if TYPE_CHECKING:
@@ -135,11 +135,8 @@ def _inspected(
 
 def _without_raft(facts: ClusterFacts, observations: Observations, end_ns: int) -> Evidence:
     """Return the evidence of a cluster that is known only from its member list."""
-    bindings = [
-        Binding(name, str(Endpoint(host, int(port))), "listens")
-        for name, member in facts.listed
-        if (port := split(member.address)[1]).isdecimal()
-        for host in hosts_of(member)
-    ]
-    where = topology((), Directory((name for name, _ in facts.listed), bindings))
-    return Evidence(observations, where, Place(end_ns, 0), facts.timing, lambda *_: False)
+    directory = Directory()
+    for name, member in facts.listed:
+        for host in hosts_of(member) if (port := port_number(member.address)) else ():
+            directory.listens(name, str(Endpoint(host, port or 0)))
+    return Evidence(observations, topology((), directory), Place(end_ns, 0), facts.timing, lambda *_: False)

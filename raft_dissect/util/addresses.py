@@ -14,6 +14,12 @@ def split(address: str) -> tuple[str, str]:
     return host.strip("[]"), port
 
 
+def port_number(address: str) -> int | None:
+    """Return the port of an address; None if it has no valid one."""
+    port = split(address)[1]
+    return int(port) if address and is_place(address) and port.isascii() and port.isdigit() and len(port) < 6 else None
+
+
 def is_place(address: str) -> bool:
     """Whether it is possible to connect to an address. LXD's first server advertises `1` until it restarts."""
     return not address.isdigit()

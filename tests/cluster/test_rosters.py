@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raft_dissect import analyze
-from raft_dissect.cluster.servers.directory import Binding, Directory
+from raft_dissect.cluster.servers.directory import Directory
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.values import Member
 from tests.support.build.heartbeats import beat, heartbeats
@@ -68,7 +68,9 @@ def test_a_list_that_lacks_the_leader_is_rejected_with_a_reason(tmp_path, hosts,
     "member", [Member("[FD77:0:0::1]:9000", "voter"), Member("db1.test:9000", "voter", resolved=("fd77::1",))]
 )
 def test_an_ipv6_member_is_found_in_any_notation_and_by_its_resolved_name(member):
-    assert Directory([7], [Binding(7, "[fd77::1]:9000", "listens")]).find(member) == 7
+    directory = Directory()
+    directory.listens(7, "[fd77::1]:9000")
+    assert directory.find(member) == 7
 
 
 def test_names_that_cannot_be_told_apart_are_not_given_to_servers(tmp_path):

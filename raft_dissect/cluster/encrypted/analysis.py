@@ -9,7 +9,7 @@ from raft_dissect.cluster.encrypted.backlogs import backlogs
 from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Leadership, LeaderUnknown, ServerFact, Silence
 from raft_dissect.cluster.leadership.timeouts import DQLITE, from_heartbeat
 from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, RaftLink, topology
-from raft_dissect.cluster.servers.directory import Binding, Directory, hosts_of
+from raft_dissect.cluster.servers.directory import Directory, hosts_of
 from raft_dissect.cluster.state.conclusions import concluded
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import with_estimated_writes
@@ -73,13 +73,18 @@ class EncryptedAnalysis:
 
     def evidence(self, end_ns: int) -> Evidence:
         """Return the observations of this cluster up to the given time, in nanoseconds since the epoch."""
-        bindings = [Binding(host, address, "listens") for host in self.hosts for address in self._addresses(host)]
-        bindings += [Binding(host, host, "sends_from") for host in self.hosts]
-        bindings += [Binding(link.sender, link.source, "sends_from") for link in self._links if not link.candidates]
+        directory = Directory()
+        for host in self.hosts:
+            directory.sends(host, host)
+            for address in self._addresses(host):
+                directory.listens(host, address)
+        for link in self._links:
+            if not link.candidates:
+                directory.sends(link.sender, link.source)
         links = (RaftLink(link.sender, link.receiver.host, link.connections) for link in self._links)
         return Evidence(
             self._observations,
-            topology(links, Directory(self.hosts, bindings)),
+            topology(links, directory),
             Place(end_ns, 0),
             self._timing,
             self._is_bulk,

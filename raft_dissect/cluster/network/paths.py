@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.cache import FactCache
 from raft_dissect.cluster.facts import FIRST_EVENTS, PathEvent, PathFact
 from raft_dissect.cluster.network.evidence import RaftLink, Topology, topology
-from raft_dissect.cluster.servers.address_history import AddressHistory
 from raft_dissect.cluster.tail import tail_since
 from raft_dissect.observed.observations import Connections, Observations
 from raft_dissect.util.percentiles import Histogram
@@ -149,7 +148,7 @@ class Paths:
 
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
-        self.history = AddressHistory(servers)
+        self._directory = servers.directory
         self._paths: dict[tuple[Server, Server], _Path] = {}
         self._retransmitting: dict[tuple[Server, Server], _Path] = {}  # the paths with retransmissions
         self._streams: dict[int, Stream] = {}  # open Raft streams, by number
@@ -175,7 +174,7 @@ class Paths:
         self._changes += 1
         self._streams[stream.number] = stream
         sender, receiver = self._ends(stream)
-        self.history.stream(stream, sender, receiver)
+        self._directory.connected(stream, sender.name, receiver.name, place)
         path = self._path(stream)
         path.seen(place)
         self._observe(stream, path)
@@ -197,11 +196,10 @@ class Paths:
 
     def topology(self) -> Topology:
         """Return the links and addresses of the servers, with their current names."""
-        directory = self.history.directory()
-        known = len(self._paths), directory
+        known = len(self._paths), self._servers.identified
         if self._topology is None or known != self._topology[0]:
             links = (RaftLink(ends[0].name, ends[1].name, path.connections) for ends, path in self._paths.items())
-            self._topology = known, topology(links, directory)
+            self._topology = known, topology(links, self._directory)
         return self._topology[1]
 
     def closed(self, stream: Stream, place: Place) -> None:
@@ -331,13 +329,13 @@ class Paths:
         if key not in self._failures and len(self._failures) >= _MAX_FAILURES:
             self._make_room()
         self._failures.setdefault(key, _Events()).add(event, join=True)
-        sender = self.history.on(stream.source.host)
-        if sender is not None and self.history.listener(stream.destination) is not None:
+        sender = self._servers.known(self._directory.sender(stream.source.host))
+        if sender is not None and self._directory.listener(str(stream.destination)) is not None:
             self._tried[sender] = event.last.time_ns
 
     def _make_room(self) -> None:
         """Drop the failures at addresses without a known server or, failing that, the oldest failures."""
-        kept = {key: events for key, events in self._failures.items() if self.history.listener(key[1]) is not None}
+        kept = {key: events for key, events in self._failures.items() if self._directory.listener(str(key[1]))}
         if len(kept) >= _MAX_FAILURES:
             kept = dict(list(kept.items())[_MAX_FAILURES // 2 :])
         self._failures = kept
@@ -347,7 +345,8 @@ class Paths:
         found: dict[tuple[Server, Server], list[_Events]] = {}
         for (host, destination), events in self._failures.items():
             last = events.kept[-1].last if events.kept else None
-            sender, receiver = self.history.on(host), self.history.listener(destination, last)
+            names = self._directory.sender(host), self._directory.listener(str(destination), last)
+            sender, receiver = map(self._servers.known, names)
             if sender is not None and receiver is not None and sender is not receiver:
                 found.setdefault((sender, receiver), []).append(events)
         return found
@@ -358,7 +357,7 @@ class Paths:
         The server must have both an open connection and a recent message, because a dead host's connections appear to
         stay open.
         """
-        server = self.history.gone_from(host, port)
+        server = self._servers.known(self._directory.gone_from(host, port))
         if server is None or server.last_seen is None or now_ns - server.last_seen.time_ns >= _ACTIVE_NS:
             return False
         return any(self._ends(stream)[0] is server for stream in self._streams.values())

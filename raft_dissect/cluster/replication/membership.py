@@ -56,7 +56,7 @@ class Membership:
         for server in servers if members else ():
             if server.id not in members:
                 self._servers.identities.joined(server)
-                self._servers.role(server).added = place
+                self._servers.directory.add(self._servers.role(server).name, place)
 
     def _send(self, receiver: Server, index: int, servers: tuple[wire.ConfigurationServer, ...]) -> None:
         sent = self._sent.setdefault(receiver, [])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.util.addresses import is_literal, is_loopback, is_place, split
+from raft_dissect.util.addresses import is_literal, is_loopback, is_place, port_number, split
 from raft_dissect.values import Endpoint
 
 if TYPE_CHECKING:
@@ -30,12 +30,9 @@ def _is_own(host: str) -> bool:
 
 def port_of(stream: Stream) -> int | None:
     """Return the listening port of a stream's sender; None if unknown, or if the sender advertises a different host."""
-    if stream.handshake is None or not stream.handshake.address or not is_place(stream.handshake.address):
-        return None
-    host, port = split(stream.handshake.address)
-    if is_literal(host) and host != stream.source.host:
-        return None
-    return int(port) if port.isascii() and port.isdigit() and len(port) < 6 else None
+    address = "" if stream.handshake is None else stream.handshake.address
+    host = split(address)[0]
+    return None if is_literal(host) and host != stream.source.host else port_number(address)
 
 
 def configured_key(address: str, stream: Stream) -> str | None:

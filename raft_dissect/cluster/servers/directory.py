@@ -7,67 +7,175 @@ which an address is not known to lead to its server.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from dataclasses import dataclass
+from functools import cached_property
+from operator import attrgetter
+from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.util.addresses import canonical, split
-from raft_dissect.values import Endpoint, Place
+from raft_dissect.cluster.facts import TwoHosts
+from raft_dissect.util.addresses import canonical, port_number, split
+from raft_dissect.util.units import SECOND_NS
+from raft_dissect.values import Endpoint
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
+    from collections.abc import Collection, Iterator, Mapping, Sequence
 
-    from raft_dissect.cluster.facts import ServerName, Unreached
+    from raft_dissect.cluster.facts import KnownBy, ServerName, Unreached
+    from raft_dissect.values import Place, Stream
     from raft_dissect.values.members import Member
 
+_MAX_SOURCES = 256
+"""Maximum number of periods retained per server."""
+_IN_FLIGHT_NS = SECOND_NS
+"""Packets from a server's previous host may still arrive for this long."""
 
-class Binding(NamedTuple):
-    """One address of a server."""
 
-    server: ServerName
-    address: str
-    """`host:port` if the server listens there, where the host may be a DNS name; otherwise a source host."""
-    use: Literal["listens", "sends_from"]
-    basis: Literal["connection", "advertisement"] = "connection"
-    """A captured connection outranks the address in a handshake or a configuration."""
-    first: Place | None = None
-    """When the server joined the cluster, which ends its predecessor's binding; None if that was before the capture."""
+class Identity(NamedTuple):
+    """The identity of the server at one end of a stream, as far as it is known."""
+
+    id: int | None = None
+    address: str | None = None
+    """The address that the server advertises."""
+    known_by: KnownBy | None = None
+
+
+@dataclass(slots=True, eq=False)
+class _Source:
+    """A period in which a server connected to one peer from one host."""
+
+    host: str
+    port: int | None
+    """The listening port in its handshakes."""
+    first: Place
+    stream: Stream
+    """The latest connection."""
+
+
+class _Index(NamedTuple):
+    """The bindings by server, and what follows from all of them together."""
+
+    listeners: dict[str, ServerName]
+    addresses: dict[ServerName, set[str]]
+    hosts: dict[ServerName, set[str]]
+    by_host: dict[str, ServerName]
+    ports: set[int]
 
 
 class Directory:
-    """Answers queries on the bindings of one cluster. A host without a known server is named by its address."""
+    """The bindings of one cluster. A host without a known server is named by its address."""
 
-    def __init__(self, servers: Iterable[ServerName], bindings: Iterable[Binding]) -> None:
-        self._addresses: dict[ServerName, set[str]] = {name: set() for name in servers}
-        self._hosts: dict[ServerName, set[str]] = {name: set() for name in self._addresses}
-        self._listeners: dict[str, list[Binding]] = {}  # the strongest binding first
-        self._senders: dict[str, set[ServerName]] = {}
-        self._joined: dict[ServerName, Place | None] = {}
-        occupants: dict[str, set[ServerName]] = {}
-        for binding in sorted(bindings, key=_strength, reverse=True):
-            name, address, host = binding.server, binding.address, binding.address
-            if binding.use == "listens":
-                known, host = self._listeners.setdefault(address, []), split(address)[0]
-                known.append(binding)
-                self._joined[name] = binding.first
-                if known[0].basis != binding.basis:
-                    continue
-                self._addresses.setdefault(name, set()).add(address)
-            else:
-                self._senders.setdefault(host, set()).add(name)
-            self._hosts.setdefault(name, set()).add(host)
-            occupants.setdefault(host, set()).add(name)
-        self.by_host: Mapping[str, ServerName] = {host: n.pop() for host, n in occupants.items() if len(n) == 1}
-        """The server on each host that runs exactly one."""
-        ports = {split(address)[1] for address in self._listeners}
-        self.ports = {int(port) for port in ports if port.isdecimal() and len(port) < 6}
+    def __init__(self) -> None:
+        self._listeners: dict[str, ServerName] = {}  # by the destination of a connection
+        self._advertised: dict[str, dict[str, list[Identity]]] = {}  # by host and address, the current one first
+        self._senders: dict[str, dict[ServerName, bool]] = {}  # by host: whether the server stated its id from there
+        self._sources: dict[ServerName, list[_Source]] = {}  # oldest first
+        self._added: dict[ServerName, Place] = {}
+
+    # Recording
+
+    def listens(self, name: ServerName, address: str) -> None:
+        """Bind the destination of a connection, which outranks the addresses in handshakes and configurations."""
+        if self._listeners.get(address) != name:
+            self._listeners[address] = name
+            self._changed()
+
+    def advertises(self, identity: Identity, address: str, *, is_current: bool) -> None:
+        """Bind the address in a handshake or a configuration. The host may be a DNS name."""
+        known = self._advertised.setdefault(split(address)[0], {}).setdefault(address, [])
+        others = [other for other in known if other.id != identity.id]
+        if is_current or others == known:
+            known[:] = [identity, *others] if is_current else [*others, identity]
+            self._changed()
+
+    def sends(self, name: ServerName, host: str, *, is_stated: bool = False) -> bool:
+        """Bind a source host, and return whether that is new. `is_stated` means that a message has the server's id."""
+        senders = self._senders.setdefault(host, {})
+        is_new = name not in senders or is_stated > senders[name]
+        if is_new:
+            senders[name] = is_stated
+            self._changed()
+        return is_new
+
+    def connected(self, stream: Stream, sender: ServerName, receiver: ServerName, place: Place) -> None:
+        """Bind both ends of a Raft stream. `place` is the first packet that shows the stream."""
+        host, port = stream.source.host, stream.handshake and port_number(stream.handshake.address)
+        self.listens(receiver, str(stream.destination))
+        self.sends(sender, host)
+        sources = self._sources.setdefault(sender, [])
+        last = next((each for each in reversed(sources) if each.stream.destination == stream.destination), None)
+        if last is not None and (last.host, last.port) == (host, port):
+            last.stream = stream
+        else:
+            sources.append(_Source(host, port, place, stream))
+            del sources[:-_MAX_SOURCES]
+
+    def add(self, name: ServerName, place: Place) -> None:
+        """Record when a server was added to the cluster, which ends the bindings of its predecessor."""
+        self._added[name] = place
+
+    def rename(self, old: ServerName, new: ServerName) -> None:
+        """Give the bindings of a server that was known only by its address to the server with that id."""
+        self._listeners = {address: new if name == old else name for address, name in self._listeners.items()}
+        for senders in self._senders.values():
+            if senders.pop(old, None) is not None:
+                senders.setdefault(new, False)
+        sources = [*self._sources.pop(old, ()), *self._sources.get(new, ())]
+        self._sources[new] = sorted(sources, key=attrgetter("first"))
+        self._changed()
+
+    def _changed(self) -> None:
+        self.__dict__.pop("_index", None)
+
+    # What the servers state
+
+    def advertised(self, address: str) -> Identity | None:
+        """Return the server that has an address according to handshakes and configurations."""
+        return next(iter(self._advertisers(address)), None)
+
+    def stated_on(self, host: str) -> set[ServerName | None]:
+        """Return the servers that stated their id from a host, or else those that advertise an address on it."""
+        senders = self._senders.get(host, {})
+        return {*filter(senders.get, senders)} or {known[0].id for known in self._advertised.get(host, {}).values()}
+
+    # From servers to addresses
+
+    @property
+    def ports(self) -> Collection[int]:
+        """The ports at which the servers listen."""
+        return self._index.ports
 
     def hosts(self, name: ServerName) -> Collection[str]:
         """Return the hosts on which a server listens or from which it connects."""
-        return self._hosts.get(name) or [str(name)]
+        return self._index.hosts.get(name) or [str(name)]
 
     def addresses(self, name: ServerName) -> Collection[str]:
         """Return the addresses at which a server listens; if none is known, the cluster's ports on its hosts."""
-        known = self._addresses.get(name)
+        known = self._index.addresses.get(name)
         return known or [str(Endpoint(host, port)) for host in self.hosts(name) for port in self.ports]
+
+    def duplicates(self) -> Iterator[TwoHosts]:
+        """Yield each id that two hosts used at once.
+
+        A server has one connection to each peer, even if it has several addresses. The older of two connections must
+        have carried new data: that it stayed open proves nothing.
+        """
+        for name, sources in self._sources.items():
+            latest: dict[Endpoint, _Source] = {}
+            pairs = set()
+            for new in sources if isinstance(name, int) else ():
+                old, latest[new.stream.destination] = latest.get(new.stream.destination, new), new
+                sent_ns = 0 if old.stream.observed is None else old.stream.observed.sent.last_ns
+                pair = frozenset((old.host, new.host))
+                if len(pair) > 1 and pair not in pairs and sent_ns > new.first.time_ns + _IN_FLIGHT_NS:
+                    pairs.add(pair)
+                    yield TwoHosts(name, (old.host, new.host), new.first)
+
+    # From addresses to servers
+
+    @property
+    def by_host(self) -> Mapping[str, ServerName]:
+        """The server on each host that runs exactly one."""
+        return self._index.by_host
 
     def on(self, host: str) -> ServerName:
         """Return the server on a host."""
@@ -80,47 +188,78 @@ class Directory:
 
     def listener(self, address: str, time: Place | None = None) -> ServerName | None:
         """Return the server that was known to listen at `host:port` at a time, by default now; None if none was."""
-        bindings = self._listeners.get(address, ())
-        return next((found.server for found in bindings if not (time and found.first and time < found.first)), None)
+        names = (self._listeners.get(address), *(identity.id for identity in self._advertisers(address)))
+        return next((name for name in names if name and not (time and time < (self._joined(name) or time))), None)
 
     def at(self, address: str) -> ServerName | None:
         """Like `listener`, but assume that a member listens wherever a host has a port of the cluster."""
-        if address in self._listeners:
-            return self.listener(address)
-        host, port = split(address)
-        return self.on(host) if port.isdecimal() and int(port) in self.ports else None
+        if address in self._index.listeners:
+            return self._index.listeners[address]
+        return self.on(split(address)[0]) if port_number(address) in self.ports else None
 
     def tried(self, host: str, port: int | None) -> ServerName | None:
         """Return the server that an attempt to reach an address was meant for; without a port, the one on the host."""
         if port is None:
             return self.sender(host)
-        address, occupant = str(Endpoint(host, port)), self.sender(host)
-        if address in self._listeners or port not in self.ports:
-            return self.listener(address)
+        listener, occupant = self.listener(str(Endpoint(host, port))), self.sender(host)
+        if listener is not None or port not in self.ports:
+            return listener
         # A server that was seen only as a sender has no known address yet.
-        return host if occupant is None or self._addresses[occupant] else occupant
+        return host if occupant is None or occupant in self._index.addresses else occupant
+
+    def gone_from(self, host: str, port: int | None) -> ServerName | None:
+        """Return the server that used to advertise this address or host, and now advertises another; otherwise None."""
+        name = self.sender(host) if port is None else self.listener(str(Endpoint(host, port)))
+        sources = [] if name is None else [source for source in self._sources.get(name, ()) if source.port]
+        here = [source for source in sources if source.host == host and port in (None, source.port)]
+        return name if here and max(sources, key=attrgetter("stream.number")) not in here else None
+
+    def find(self, member: Member) -> ServerName | None:
+        """Return the known server that an entry of a member list denotes, by id, address or resolved DNS name."""
+        if member.id in self._index.hosts:
+            return member.id
+        hosts = (self.by_host.get(host) for host in hosts_of(member))
+        return self.listener(member.address) or next(filter(None, hosts), None)
 
     def dated(self, failures: Sequence[Unreached]) -> tuple[Unreached, ...]:
         """Attribute the failures that predate a new member to the previous server at its address."""
-        return tuple(map(self._dated, failures) if any(self._joined.values()) else failures)
+        return tuple(map(self._dated, failures) if self._added else failures)
 
     def _dated(self, failure: Unreached) -> Unreached:
-        joined = self._joined.get(failure.receiver)
+        joined = self._joined(failure.receiver)
         if joined is None or failure.last >= joined:
             return failure
         former = self.listener(failure.address, failure.last)
         return failure._replace(receiver=former or split(failure.address)[0], back=failure.back or joined)
 
-    def find(self, member: Member) -> ServerName | None:
-        """Return the known server that an entry of a member list denotes, by id, address or resolved DNS name."""
-        if member.id in self._hosts:
-            return member.id
-        hosts = (self.by_host.get(host) for host in hosts_of(member))
-        return self.listener(member.address) or next(filter(None, hosts), None)
+    def _joined(self, name: ServerName) -> Place | None:
+        """Return when a server was added; None if that was not captured, or if it or its host had connected before."""
+        added, sources = self._added.get(name), self._sources.get(name)
+        return None if added and sources and sources[0].first < added else added
 
+    def _advertisers(self, address: str) -> Sequence[Identity]:
+        return self._advertised.get(split(address)[0], {}).get(address, ())
 
-def _strength(binding: Binding) -> tuple[bool, Place]:
-    return binding.basis == "connection", binding.first or Place(0, 0)
+    @cached_property
+    def _index(self) -> _Index:
+        index = _Index({}, {}, {}, {}, set())
+        occupants = {host: set(names) for host, names in self._senders.items()}
+        bindings = [*self._listeners.items()]
+        for host, addresses in self._advertised.items():
+            for address, name in ((address, each.id or 0) for address, known in addresses.items() for each in known):
+                index.hosts[name] = set()
+                if address not in self._listeners and address != host:  # LXD's placeholder `1` has no port
+                    bindings.append((address, name))
+        for address, name in bindings:
+            index.listeners.setdefault(address, name)
+            index.addresses.setdefault(name, set()).add(address)
+            occupants.setdefault(split(address)[0], set()).add(name)
+        for host, names in occupants.items():
+            for name in names:
+                index.hosts.setdefault(name, set()).add(host)
+        index.by_host.update((host, names.pop()) for host, names in occupants.items() if len(names) == 1)
+        index.ports.update(filter(None, map(port_number, index.listeners)))
+        return index
 
 
 def hosts_of(member: Member) -> tuple[str, ...]:

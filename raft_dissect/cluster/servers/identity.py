@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
-from raft_dissect.util.addresses import split
+from raft_dissect.cluster.servers.directory import Directory, Identity
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -14,23 +14,13 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import KnownBy
     from raft_dissect.values import Endpoint, Message, Stream
 
-
-class Identity(NamedTuple):
-    """The identity of the server at one end of a stream, as far as it is known."""
-
-    id: int | None = None
-    address: str | None = None
-    """The address that the server advertises."""
-    known_by: KnownBy | None = None
-
-
 _UNKNOWN = Identity()
 _SHARED_LOOPBACK = ("127.0.0.1", "::1")
 """The default source address of all loopback connections. Proxies use it too, so it does not identify a server."""
 
 
 class Identities:
-    """Maps streams to server ids, using handshakes, configurations and vote requests.
+    """Enters handshakes, configurations and vote requests into a directory, and looks up the ends of streams in it.
 
     The sender is identified by the id in its handshake. The receiver sends nothing on the stream, so it is identified
     by matching the destination address against the addresses that servers advertise or that configurations list. That
@@ -39,9 +29,7 @@ class Identities:
     """
 
     def __init__(self) -> None:
-        self._by_address: dict[str, Identity] = {}
-        self._by_host: dict[str, set[int]] = {}
-        self._listeners: dict[str, dict[str, int]] = {}  # host: the id at each of its addresses
+        self.directory = Directory()
         self._addresses: dict[int, str] = {}
         self._candidates: dict[int, int] = {}  # stream number: the candidate id in its vote requests
         self._cache: dict[tuple[int, bool], Identity] = {}
@@ -72,8 +60,11 @@ class Identities:
 
     def configuration(self, servers: Iterable[wire.ConfigurationServer]) -> None:
         for server in servers:
-            if server.address not in self._by_address:
-                self._learn(server.id, server.address, "configuration")
+            if self.knows(server.address):
+                identity = Identity(server.id, server.address, "configuration")
+                self.directory.advertises(identity, server.address, is_current=False)
+            else:
+                self.joined(server)
 
     def joined(self, server: wire.ConfigurationServer) -> None:
         """Record a new member, which replaces any previous server at its address."""
@@ -85,7 +76,7 @@ class Identities:
         self._cache = {key: identity for key, identity in self._cache.items() if key[0] in open_streams}
 
     def knows(self, address: str) -> bool:
-        return address in self._by_address
+        return self.directory.advertised(address) is not None
 
     @property
     def addresses(self) -> Mapping[int, str]:
@@ -104,7 +95,7 @@ class Identities:
     def receiver(self, stream: Stream) -> Identity:
         key = (stream.number, False)
         if key not in self._cache:
-            known = self._by_address.get(str(stream.destination))
+            known = self.directory.advertised(str(stream.destination))
             self._cache[key] = known or self._at_host(stream.destination, stream.source)
         return self._cache[key]
 
@@ -118,27 +109,19 @@ class Identities:
 
     def _at_host(self, end: Endpoint, other: Endpoint) -> Identity:
         """Return the only server that connects from a host or listens on it; otherwise an unknown identity."""
-        host = end.host
-        if host == other.host:
-            return _UNKNOWN
-        ids = self._by_host.get(host) or set(self._listeners.get(host, {}).values())
-        if len(ids) != 1:
-            return _UNKNOWN
-        (id_,) = ids
-        return Identity(id_, self._addresses.get(id_), "inferred")
+        ids = () if end.host == other.host else self.directory.stated_on(end.host)
+        id_ = next(iter(ids)) if len(ids) == 1 else None
+        return Identity(id_, self._addresses.get(id_), "inferred") if isinstance(id_, int) else _UNKNOWN
 
     def _learn(self, id_: int, address: str, known_by: KnownBy) -> None:
         identity = Identity(id_, address, known_by)
-        if self._by_address.get(address) != identity:
-            self._by_address[address] = identity
-            self._listeners.setdefault(split(address)[0], {})[address] = id_
+        if self.directory.advertised(address) != identity:
+            self.directory.advertises(identity, address, is_current=True)
             self._addresses[id_] = address
             self._cache.clear()
             self.changes += 1
 
     def _add_host(self, host: str, id_: int) -> None:
-        ids = self._by_host.setdefault(host, set())
-        if id_ not in ids:
-            ids.add(id_)
+        if self.directory.sends(id_, host, is_stated=True):
             self._cache.clear()
             self.changes += 1

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
     from raft_dissect.cluster.facts import KnownBy, ServerName
-    from raft_dissect.cluster.servers.identity import Identity
+    from raft_dissect.cluster.servers.directory import Identity
     from raft_dissect.values import Endpoint, Message, Place, Stream
 
 
@@ -38,7 +38,6 @@ class Server:
 
     __slots__ = (
         "_shapes",
-        "added",
         "addresses",
         "first_seen",
         "handshake",
@@ -57,8 +56,6 @@ class Server:
         self.id: int | None = None
         self.merged: Server | None = None
         """The server that this one was merged into."""
-        self.added: Place | None = None
-        """When the server was added to the cluster, if the addition was captured."""
         self.addresses: list[str] = []
         self.roles: list[str | int] = []
         self.handshake: str | None = None
@@ -81,11 +78,6 @@ class Server:
     def resolved(self) -> Server:
         """The server at the end of the chain of merges; this server if it was never merged."""
         return self.merged.resolved if self.merged is not None else self
-
-    @property
-    def joined(self) -> Place | None:
-        """When the server was added; None if that was not captured, or if it or its host had sent a message before."""
-        return self.added if self.added is None or self.first_seen is None or self.first_seen >= self.added else None
 
     def absorb(self, other: Server) -> None:
         other.merged = self
@@ -179,6 +171,7 @@ class Servers:
 
     def __init__(self) -> None:
         self.identities = Identities()
+        self.directory = self.identities.directory
         self.restarts = Restarts()
         self._by_id: dict[int, Server] = {}
         self._unknown: dict[str, Server] = {}
@@ -208,8 +201,8 @@ class Servers:
         """Return all servers, those with an id first."""
         return [*(self._by_id[id_] for id_ in sorted(self._by_id)), *self._unknown.values()]
 
-    def known(self, id_: int) -> Server | None:
-        return self._by_id.get(id_)
+    def known(self, name: ServerName | None) -> Server | None:
+        return self._by_id.get(name) if isinstance(name, int) else self._unknown.get(name or "")
 
     def role(self, configured: wire.ConfigurationServer) -> Server:
         """Record a server's address and role from a configuration, and return the server."""
@@ -276,10 +269,13 @@ class Servers:
         server = self._by_id.get(id_)
         for name in (host, address):
             unknown = self._unknown.pop(name, None)
-            self.identified += unknown is not None
-            if unknown is not None and server is None:
+            if unknown is None:
+                continue
+            self.identified += 1
+            self.directory.rename(name, id_)
+            if server is None:
                 server = unknown
-            elif unknown is not None and server is not None:
+            else:
                 server.absorb(unknown)
         if server is None:
             server = Server(host)

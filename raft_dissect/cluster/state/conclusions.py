@@ -38,9 +38,6 @@ def concluded(
     recent_ns = 0 if since_ns is None else since_ns - thresholds.RECENT_NS
     if facts.unresolved:
         facts = with_sought_members(facts, evidence)
-    if facts.two_hosts:
-        traced = {name for name, _ in evidence.lifecycle}  # a traced process is one server, whatever its addresses
-        facts = facts._replace(two_hosts=tuple(found for found in facts.two_hosts if found.server not in traced))
     facts = facts._replace(rebindings=rebindings(facts, evidence))
     evidence.vantage = capture_point(facts, evidence)
     facts = with_rosters(facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp), evidence)
