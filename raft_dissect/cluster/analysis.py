@@ -271,7 +271,8 @@ class Analysis:
         configurations = self.membership.history.facts(since_ns)
         changed_ns = None if since_ns is None else self._changed_ns(end_ns)
         directory = self.servers.directory
-        unreached = directory.dated(self.reach.facts(directory.tried))
+        tried = partial(directory.tried, self.paths.observations)
+        unreached = directory.dated(self.reach.facts(tried))
         unproven = [failure for failure in unreached if failure.kind in _NO_ANSWER] if self.paths.are_one_way else []
         is_led = bool(leaderships) and leaderships[-1].ended_by == "capture_end"
         unread = [*self.unread.facts(end_ns)]
@@ -300,7 +301,7 @@ class Analysis:
             self.replication.silences.facts(self.servers.identified),
             paths=paths,
             unreached=tuple([failure for failure in unreached if failure not in unproven]) if unproven else unreached,
-            unresolved=self.reach.unresolved(directory.tried),
+            unresolved=self.reach.unresolved(tried),
             one_way=bool(unproven),
             end=end,
             incompatible=incompatibilities(self.servers.all(), traffic) if counted else (),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
@@ -9,7 +10,7 @@ from raft_dissect.cluster.encrypted.backlogs import backlogs
 from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Leadership, LeaderUnknown, ServerFact, Silence
 from raft_dissect.cluster.leadership.timeouts import DQLITE, from_heartbeat
 from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, RaftLink, topology
-from raft_dissect.cluster.servers.directory import Directory, hosts_of
+from raft_dissect.cluster.servers.directory import Directory
 from raft_dissect.cluster.state.conclusions import concluded
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import with_estimated_writes
@@ -40,6 +41,7 @@ class EncryptedAnalysis:
         self._observations = observations
         self.hosts: set[str] = set()
         self.ports: set[int] = set()
+        self._directory = Directory()
         self._links: list[EncryptedLink] = []
         self._transfers: list[Backlog] = []
         self._is_confirmed = False
@@ -70,21 +72,14 @@ class EncryptedAnalysis:
         if not is_confirmed:  # without Raft traffic, leader discovery requests reveal the other members
             routes = self._observations.all_routes()
             self.hosts |= {split(to)[0] for client, to, _ in routes if client in hosts and int(split(to)[1]) in ports}
+        self._directory = _directory(self.hosts, ports, self._links)
 
     def evidence(self, end_ns: int) -> Evidence:
         """Return the observations of this cluster up to the given time, in nanoseconds since the epoch."""
-        directory = Directory()
-        for host in self.hosts:
-            directory.sends(host, host)
-            for address in self._addresses(host):
-                directory.listens(host, address)
-        for link in self._links:
-            if not link.candidates:
-                directory.sends(link.sender, link.source)
         links = (RaftLink(link.sender, link.receiver.host, link.connections) for link in self._links)
         return Evidence(
             self._observations,
-            topology(links, directory),
+            topology(links, self._directory),
             Place(end_ns, 0),
             self._timing,
             self._is_bulk,
@@ -94,7 +89,8 @@ class EncryptedAnalysis:
         """Return the facts at `end_ns`. With `since_ns`, faults that ended long before that time may be omitted."""
         evidence = self.evidence(end_ns)
         leaderships = self._prolonged(tuple(self._leaderships(end_ns)), evidence.end)
-        unreached = self._clusters.reach.facts(self._name_at)
+        tried = partial(self._directory.tried, self._observations)
+        unreached = self._clusters.reach.facts(tried)
         first_ns = self._observations.first_ns or min((lost.place.time_ns for lost in unreached), default=end_ns)
         gaps = list(_gaps(leaderships, Place(first_ns, 0), evidence.end))
         certain = [gap for gap in gaps if self._is_certain(gap, leaderships, evidence)]
@@ -105,7 +101,7 @@ class EncryptedAnalysis:
             leader_unknown=tuple(_unknown(gap) for gap in gaps if gap not in certain),
             silences=tuple(sorted(self._silences(evidence), key=lambda silence: silence.place)),
             unreached=unreached,
-            unresolved=self._clusters.reach.unresolved(self._name_at),
+            unresolved=self._clusters.reach.unresolved(tried),
             backlogs=tuple(self._backlogs(leaderships, evidence)),
             end=evidence.end,
             election_timeout_seconds=self._timeout_seconds,
@@ -118,26 +114,6 @@ class EncryptedAnalysis:
     @property
     def _timing(self) -> Timing:
         return timing(self._timeout_seconds)
-
-    def _addresses(self, host: str) -> tuple[str, ...]:
-        """Return the address at which a server listens; nothing if no connection shows its port."""
-        listening = (link.receiver for link in self._links if link.receiver.host == host)
-        return (str(next(listening, Endpoint(host, min(self.ports)))),) if self.ports else ()
-
-    def _name_at(self, host: str, port: int | None) -> str | None:
-        """Return the name of the member on a host; None if the host is not a member.
-
-        A host counts as a member if other hosts try to connect to it on the cluster's port, or if a member list
-        includes it.
-        """
-        if port is not None:
-            return host if port in self.ports else None
-        if alias := next((link.sender for link in self._links if link.source == host != link.sender), None):
-            return alias
-        listed = self._observations.supplied_members
-        is_listed = listed is not None and any(host in hosts_of(member) for member in listed.members)
-        is_tried = any(str(Endpoint(host, known)) in self._observations.routes for known in self.ports)
-        return host if host in self.hosts or is_listed or is_tried else None
 
     def _is_bulk(self, sender: ServerName, receiver: ServerName) -> bool:
         links = (link for link in self._links if (link.sender, link.receiver.host) == (sender, receiver))
@@ -175,7 +151,7 @@ class EncryptedAnalysis:
         for transfer in self._transfers:
             if transfer.leader == host:
                 first, last = first or transfer.place, evidence.end
-        addresses = self._addresses(host) if not links or evidence.routes(host) else ()
+        addresses = tuple(self._directory.addresses(host)) if not links or evidence.routes(host) else ()
         return ServerFact(host, addresses, (), "unknown", "", first, last, host=links[0].source if links else host)
 
     def _responses(self, host: str, evidence: Evidence) -> LifeSigns:
@@ -236,6 +212,21 @@ class EncryptedAnalysis:
                         seconds = ((gap.until or run.last).time_ns - since_ns) / 1e9
                         shown = Place(since_ns, (gap.since or run.first).frame, run.first.file)
                         yield Silence(follower, link.sender, 0, seconds, shown, gap.until)
+
+
+def _directory(hosts: set[str], ports: set[int], links: Sequence[EncryptedLink]) -> Directory:
+    """Bind each host to the server of that name. A server that receives no link is assumed to use the lowest port."""
+    directory = Directory()
+    listening = {host: Endpoint(host, min(ports)) for host in hosts if ports}
+    listening |= {link.receiver.host: link.receiver for link in reversed(links)}
+    for host in hosts:
+        directory.sends(host, host)
+        if host in listening:
+            directory.listens(host, str(listening[host]))
+    for link in links:
+        if not link.candidates:
+            directory.sends(link.sender, link.source)
+    return directory
 
 
 def _gaps(leaderships: Sequence[Leadership], start: Place, end: Place) -> Iterator[Leaderless]:

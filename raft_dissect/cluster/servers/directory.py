@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping, Sequence
 
     from raft_dissect.cluster.facts import KnownBy, ServerName, Unreached
+    from raft_dissect.observed.observations import Observations
     from raft_dissect.values import Place, Stream
     from raft_dissect.values.members import Member
 
@@ -57,6 +58,7 @@ class _Index(NamedTuple):
     listeners: dict[str, ServerName]
     addresses: dict[ServerName, set[str]]
     hosts: dict[ServerName, set[str]]
+    occupants: dict[str, set[ServerName]]
     by_host: dict[str, ServerName]
     ports: set[int]
 
@@ -197,15 +199,26 @@ class Directory:
             return self._index.listeners[address]
         return self.on(split(address)[0]) if port_number(address) in self.ports else None
 
-    def tried(self, host: str, port: int | None) -> ServerName | None:
+    def tried(self, observations: Observations, host: str, port: int | None) -> ServerName | None:
         """Return the server that an attempt to reach an address was meant for; without a port, the one on the host."""
+        occupant = self.sender(host)
         if port is None:
-            return self.sender(host)
-        listener, occupant = self.listener(str(Endpoint(host, port))), self.sender(host)
+            return occupant or (host if self._is_expected(host, observations) else None)
+        listener = self.listener(str(Endpoint(host, port)))
         if listener is not None or port not in self.ports:
             return listener
         # A server that was seen only as a sender has no known address yet.
         return host if occupant is None or occupant in self._index.addresses else occupant
+
+    def _is_expected(self, host: str, observations: Observations) -> bool:
+        """Whether a host without Raft traffic is a member: it is listed with the servers, or they connect to it."""
+        occupied = self._index.occupants
+        if host in occupied:
+            return False
+        routes = (observations.routes.get(str(Endpoint(host, port)), ()) for port in self.ports)
+        listed = () if observations.supplied_members is None else observations.supplied_members.members
+        is_listed = any(host in hosts_of(member) for member in listed) and any(map(self.find, listed))
+        return is_listed or any(client in clients for clients in routes for client in occupied)
 
     def gone_from(self, host: str, port: int | None) -> ServerName | None:
         """Return the server that used to advertise this address or host, and now advertises another; otherwise None."""
@@ -242,8 +255,8 @@ class Directory:
 
     @cached_property
     def _index(self) -> _Index:
-        index = _Index({}, {}, {}, {}, set())
         occupants = {host: set(names) for host, names in self._senders.items()}
+        index = _Index(listeners={}, addresses={}, hosts={}, occupants=occupants, by_host={}, ports=set())
         bindings = [*self._listeners.items()]
         for host, addresses in self._advertised.items():
             for address, name in ((address, each.id or 0) for address, known in addresses.items() for each in known):
@@ -257,7 +270,8 @@ class Directory:
         for host, names in occupants.items():
             for name in names:
                 index.hosts.setdefault(name, set()).add(host)
-        index.by_host.update((host, names.pop()) for host, names in occupants.items() if len(names) == 1)
+            if len(names) == 1:
+                (index.by_host[host],) = names
         index.ports.update(filter(None, map(port_number, index.listeners)))
         return index
 
