@@ -9,7 +9,7 @@ from raft_dissect.content.databases import Databases
 from raft_dissect.content.log import ReplicatedLog
 from raft_dissect.content.payloads import MAX_BUFFERED, Payloads
 from raft_dissect.util.reprs import brief, counts
-from raft_dissect.values import Message, StreamOpened
+from raft_dissect.values import Message
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -81,12 +81,8 @@ class _ClusterContent:
             self.feed(batch.message(number))
 
     def feed(self, event: Event) -> None:
-        if isinstance(event, StreamOpened):
-            self._identities.opened(event.stream)
-        elif isinstance(event, Message):
-            self._identities.message(event)
-            for number in event.changes:
-                self._identities.configuration(event.change(number) or ())
+        self._identities.learn(event)
+        if isinstance(event, Message):
             if self._log.is_succeeded_by(event):
                 self._begin()
             self._log.message(event)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from raft_dissect.cluster import Identities
 from raft_dissect.report.server_ids import with_id_strings
-from raft_dissect.values import Diagnostic, Message, StreamOpened
+from raft_dissect.values import Diagnostic, Message
 from raft_dissect.wire import EntryHeader, table
 from raft_dissect.wire.codec import entry_words, plain_head
 
@@ -38,18 +38,12 @@ class MessageRecords:
 
     def __init__(self, files: Sequence[str], clock: Clock) -> None:
         self.identities = Identities()
+        self.learn = self.identities.learn
         self._files = files if len(files) > 1 else ()
         self._encoded_files = [_encode(file) for file in self._files]
         self._clock = clock
         self._templates: dict[Stream, Template] = {}
         self._changes = 0
-
-    def learn(self, event: Event) -> None:
-        """Update the servers' identities from an event."""
-        if isinstance(event, Message):
-            self._learn_from(event)
-        elif isinstance(event, StreamOpened):
-            self.identities.opened(event.stream)
 
     def ahead(self, events: Iterable[Event], *, at_once: bool = False) -> Iterator[Event]:
         """Learn from each event, and yield it `AHEAD` events later, by which time its receiver may be identified."""
@@ -64,12 +58,6 @@ class MessageRecords:
                 size -= _size_of(next_)
                 yield next_
         yield from waiting
-
-    def _learn_from(self, message: Message) -> None:
-        self.identities.message(message)
-        if message.changes:
-            for number in message.changes:
-                self.identities.configuration(message.change(number) or ())
 
     def line(self, event: Message | Diagnostic) -> str:
         """Return a message or diagnostic as a line of JSON, without a newline."""

@@ -153,14 +153,20 @@ def test_server_keeps_its_identity_and_cluster_when_it_returns_at_another_addres
     assert facts.servers[2].addresses == ("10.0.0.3:9001", "10.0.0.33:9001")
 
 
-@pytest.mark.parametrize(("sends_again", "clones"), [(False, []), (True, [("10.0.0.3", "10.0.0.33")])])
-def test_a_server_is_on_two_hosts_only_if_its_old_connection_carries_new_data(
-    sends_again: bool, clones: list[tuple[str, str]]
+@pytest.mark.parametrize(
+    ("sends_again", "peer", "clones"),
+    [(False, "10.0.0.1", []), (True, "10.0.0.1", [("10.0.0.3", "10.0.0.33")]), (True, "10.0.0.2", [])],
+)
+def test_a_server_is_on_two_hosts_only_if_its_old_connection_to_the_same_peer_carries_new_data(
+    sends_again: bool, peer: str, clones: list[tuple[str, str]]
 ) -> None:
-    """The connection from the old host stays open for seconds, as after a change of address."""
+    """The connection from the old host stays open for seconds, as after a change of address.
+
+    A host with two interfaces can reach each peer from a different address.
+    """
     script = elect(Script(), 1, 2).at(4000)
     script = (script.result(3, 1, 2, 1) if sends_again else script).at(5000).kill(3)
-    second = Connection(Address("10.0.0.33", 41234), Address("10.0.0.1", 9001))
+    second = Connection(Address("10.0.0.33", 41234), Address(peer, 9001))
     frames = *second.opening(), second.data(0, wire.encode_handshake("raft", 3, "10.0.0.3:9001"))
     opened = [Packet(frame, START + 900 * MILLISECOND, 1, len(frame), 0) for frame in frames]
     (facts,) = analyze(by_time([*script.packets(), *opened])).clusters

@@ -73,6 +73,5 @@ class Membership:
 
     def _add(self, index: int, term: int | None, servers: tuple[wire.ConfigurationServer, ...], place: Place) -> None:
         if self.history.add(index, term, servers, place):
-            self._servers.identities.configuration(servers)
             for server in servers:
                 self._servers.role(server)

@@ -259,10 +259,10 @@ class Directory:
         index = _Index(listeners={}, addresses={}, hosts={}, occupants=occupants, by_host={}, ports=set())
         bindings = [*self._listeners.items()]
         for host, addresses in self._advertised.items():
-            for address, name in ((address, each.id or 0) for address, known in addresses.items() for each in known):
-                index.hosts[name] = set()
+            for address, id_ in ((address, each.id or 0) for address, known in addresses.items() for each in known):
+                index.hosts[id_] = set()
                 if address not in self._listeners and address != host:  # LXD's placeholder `1` has no port
-                    bindings.append((address, name))
+                    bindings.append((address, id_))
         for address, name in bindings:
             index.listeners.setdefault(address, name)
             index.addresses.setdefault(name, set()).add(address)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.servers.directory import Directory, Identity
+from raft_dissect.values import Message, StreamOpened
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -12,7 +13,7 @@ if TYPE_CHECKING:
 
     from raft_dissect import wire
     from raft_dissect.cluster.facts import KnownBy
-    from raft_dissect.values import Endpoint, Message, Stream
+    from raft_dissect.values import Endpoint, Event, Stream
 
 _UNKNOWN = Identity()
 _SHARED_LOOPBACK = ("127.0.0.1", "::1")
@@ -35,6 +36,15 @@ class Identities:
         self._cache: dict[tuple[int, bool], Identity] = {}
         self.changes = 0
         """Incremented whenever a mapping changes, so that callers can invalidate their caches."""
+
+    def learn(self, event: Event) -> None:
+        """Record whatever an event shows about the servers."""
+        if isinstance(event, Message):
+            self.message(event)
+            for number in event.changes:
+                self.configuration(event.change(number) or ())
+        elif isinstance(event, StreamOpened):
+            self.opened(event.stream)
 
     def opened(self, stream: Stream) -> None:
         handshake = stream.handshake

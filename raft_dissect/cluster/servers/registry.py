@@ -206,6 +206,7 @@ class Servers:
 
     def role(self, configured: wire.ConfigurationServer) -> Server:
         """Record a server's address and role from a configuration, and return the server."""
+        self.identities.configuration([configured])
         host = split(configured.address)[0]
         server = self._identified(configured.id, host, configured.address)
         server.known("configuration")

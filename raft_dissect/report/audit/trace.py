@@ -15,7 +15,7 @@ from raft_dissect.cluster.clusters import Clusters
 from raft_dissect.cluster.servers.registry import Servers
 from raft_dissect.report.fact_records import FactRecords
 from raft_dissect.util.bounded import put, trim
-from raft_dissect.values import Message, StreamOpened
+from raft_dissect.values import Message
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -161,22 +161,14 @@ class _Tracer:
             self.feed(batch.message(number))
 
     def feed(self, event: Event) -> None:
-        if isinstance(event, StreamOpened):
-            self._servers.identities.opened(event.stream)
-        elif isinstance(event, Message):
-            self._learn(event)
+        self._servers.identities.learn(event)
+        if isinstance(event, Message):
             self._ahead.append(event)
         self._events += 1
         while len(self._ahead) > _AHEAD:
             self._message(self._ahead.popleft())
         if self._events > _YOUNG:
             self._write()
-
-    def _learn(self, message: Message) -> None:
-        identities = self._servers.identities
-        identities.message(message)
-        for number in message.changes:
-            identities.configuration(message.change(number) or ())
 
     def finish(self) -> None:
         while self._ahead:
