@@ -43,7 +43,7 @@ def _impact(backlog: Backlog, facts: ClusterFacts) -> str:
     others = set(members.voters) - {backlog.leader, backlog.follower}
     if not others and (members.is_known or facts.vantage == backlog.leader):
         return "The leader has no other voter, so the cluster has no fault tolerance."
-    return quorum_impact(facts, backlog.follower) or " It does not count towards fault tolerance."
+    return quorum_impact(facts, backlog.follower) or "It does not count towards fault tolerance."
 
 
 def _measured(backlog: Backlog) -> tuple[Description, Advice]:

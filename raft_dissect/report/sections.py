@@ -246,13 +246,13 @@ SECTIONS: dict[str, Section] = {
         legend={
             "acked": "acked, none: requests with and without a response",
             "p50": "p50, p99: response time",
-            "network": "network: minimum TCP round-trip time",
+            "network": "network: minimum TCP round-trip time from the capture point",
             "disk p50": "disk: response time for new entries, including the follower's disk write",
             "commit": "commit: median commit latency (<: upper bound)",
         },
         html_legend={
             "p50": "p50 and p99 are response times of AppendEntries.",
-            "network": "Network is the minimum TCP round-trip time.",
+            "network": "Network is the minimum TCP round-trip time from the capture point.",
             "disk p50": "Disk is the response time for new entries, which includes the follower's disk write.",
             "commit p50": "Commit latency runs from when an entry is first sent until it is committed; < marks an "
             "upper bound.",
@@ -348,6 +348,11 @@ SECTIONS: dict[str, Section] = {
             "silent": "silent: SYNs without a response",
             "retrans": "retrans: retransmitted segments",
             "win0": "win0: zero windows",
+            "rtt p50": "rtt: from the capture point to the receiver; both directions add up to the link's RTT",
+        },
+        html_legend={
+            "RTT p50": "RTT is measured from the capture point to the receiver. Both directions add up to the "
+            "round-trip time between the servers."
         },
     ),
     "unreached": _section(

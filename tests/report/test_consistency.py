@@ -30,6 +30,7 @@ SAMPLE = (
     "situations/hung-follower.pcap",  # it hangs before a packet proves it
     "reported/listener-gone.inside.pcapng.xz",  # packets and the process show the same refusals
     "drills/0067-go-tls-3-kill-leader/at3.process.whole.pcapng.gz",  # no TCP to report on
+    "drills/5133-go-tls-3-snapshot-loop-follower/at2.process+wire.late.pcapng.xz",  # a rejected request was dropped
 )
 CAPTURES = [
     pytest.param(name, marks=[] if name in SAMPLE else [thorough])
@@ -67,6 +68,29 @@ def test_a_link_has_one_number_of_refusals(report: Report) -> None:
             failures[failure.sender, failure.receiver] += failure.times * (failure.kind == "refused")
         for path in facts.paths:
             assert path.refused in (0, failures[path.sender, path.receiver])
+
+
+def test_catch_ups_count_the_listed_rejections(report: Report) -> None:
+    for facts in report.clusters:
+        counted: Counter[object] = Counter()
+        for catch_up in facts.catch_ups:
+            counted[catch_up.leader, catch_up.follower, catch_up.term] += catch_up.rejections
+        listed = Counter((fact.of, fact.by, fact.term) for fact in facts.rejections if fact.kind == "append_entries")
+        assert counted == {link: listed[link] for link in counted}
+
+
+def test_a_link_has_one_number_of_requests(report: Report) -> None:
+    for facts in report.clusters:
+        sent = {(fact.sender, fact.receiver): fact.messages.get("AppendEntries") for fact in facts.traffic}
+        for link in facts.replication:
+            assert link.answered + link.unanswered <= link.requests == sent[link.leader, link.follower]
+
+
+def test_a_leaderless_period_counts_the_listed_elections(report: Report) -> None:
+    for facts in report.clusters:
+        times = [election.place.time_ns for election in facts.elections if not election.pre_vote]
+        for period in facts.leaderless:
+            assert period.elections == sum(period.first.time_ns <= time <= period.last.time_ns for time in times)
 
 
 def test_servers_of_one_binary_have_one_family(report: Report) -> None:

@@ -22,14 +22,14 @@ class CatchUpState:
         self.lost = 0
         """Entries that the follower had acknowledged and no longer has."""
         self.place = place
-        self._rejections = 0
+        self.rejections = 0
         self._matched: int | None = None
         self._behind: int | None = None
         self._target = 0
         self._finished: Place | None = None
 
     def refused(self) -> None:
-        self._rejections += 1
+        self.rejections += 1
         self._matched = None
         self._behind = None
 
@@ -50,7 +50,7 @@ class CatchUpState:
             self.leader.name,
             self.follower.name,
             self.term,
-            self._rejections,
+            self.rejections,
             self._matched,
             self._behind,
             self.snapshot,

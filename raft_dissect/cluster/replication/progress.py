@@ -363,6 +363,8 @@ class Progress:
                 self.catch_ups = self.catch_ups or []
                 self.catch_ups.append(CatchUpState(self.leader, self.follower, term, place))
             self.catch_ups[-1].refused()
+        elif request is None and self.catch_ups and not self.catch_ups[-1].over and self.catch_ups[-1].term == term:
+            self.catch_ups[-1].rejections += 1  # its request was not captured
 
     def ends_at(self, index: int) -> None:
         """Record that the follower's log ends at `index`.
