@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.encrypted.discovery import EncryptedClusters
+from raft_dissect.events.pace import is_remark
 from raft_dissect.observed.heartbeats import OVERDUE_NS
 from raft_dissect.util.units import SECOND_NS
 
@@ -51,9 +52,10 @@ class Estimates:
         """Process a batch. Any traffic other than the expected heartbeats restores the normal polling interval."""
         self._found.feed(batch)
         changes = self._observations.changes, self._observations.clients.changed_ns
-        if batch.others:
+        has_events = not all(is_remark(event) for _, event in batch.others)
+        if has_events:
             self._senders = []
-        if batch.others or changes != self._changes or not self._heartbeats.only_heartbeats:
+        if has_events or changes != self._changes or not self._heartbeats.only_heartbeats:
             self._changes = changes
             self._heartbeats.expect([], 0)
 

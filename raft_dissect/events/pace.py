@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.events.kinds import BEGINNINGS
-from raft_dissect.values import MemberList
+from raft_dissect.values import Diagnostic, MemberList
 from raft_dissect.values.steady import first_pause
 
 if TYPE_CHECKING:
-    from raft_dissect.values import Stream
+    from raft_dissect.values import Event, Stream
     from raft_dissect.values.batches import MessageBatch
 
 _OPEN_NS = 60_000_000_000
@@ -46,7 +46,7 @@ class Pace:
         """Record a batch's messages starting at `row`, and all of the batch's other events."""
         self.record_messages(batch, row, batch.rows)
         for _, event in batch.others:
-            if not isinstance(event, MemberList):
+            if not isinstance(event, MemberList) and not is_remark(event):
                 self.note_change(event.place.time_ns)
 
     def record_messages(self, batch: MessageBatch, row: int, end: int) -> None:
@@ -104,6 +104,11 @@ class Pace:
             self._open or now_ns - self.silent_ns < _RETURN_NS or now_ns - self._last_change_ns < _OPEN_NS
         )
         return self.was_steady
+
+
+def is_remark(event: Event) -> bool:
+    """Whether an event only names the protocol of a client's connection, which has usually ended minutes ago."""
+    return isinstance(event, Diagnostic) and event.kind == "not_raft"
 
 
 def _sender_key(stream: Stream | None) -> object:

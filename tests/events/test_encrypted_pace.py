@@ -58,13 +58,13 @@ def encrypted(fault: str, seconds: int = IDLE + 14) -> list[Packet]:
     return packets
 
 
-def watching(packets: list[Packet]) -> tuple[Dissection, Clusters[Analysis], Watch]:
-    dissection, clusters = Dissection(InBlocks(packets), watch_sealed=True), Clusters(Analysis)
+def watching(packets: list[Packet], ports: list[int] | None = None) -> tuple[Dissection, Clusters[Analysis], Watch]:
+    dissection, clusters = Dissection(InBlocks(packets), ports=ports, watch_sealed=True), Clusters(Analysis)
     return dissection, clusters, Watch(clusters, dissection)
 
 
-def from_file(packets: list[Packet]) -> list[tuple[int, object]]:
-    dissection, clusters, watch = watching(packets)
+def from_file(packets: list[Packet], ports: list[int] | None = None) -> list[tuple[int, object]]:
+    dissection, clusters, watch = watching(packets, ports)
     following = WatchDriver(clusters, watch, dissection)
     polled = (poll for beat in dissection.beats(TICK_NS, together=True) for poll in following.take(*beat))
     return [(now_ns, event) for now_ns, events in polled for event in events]
@@ -122,3 +122,17 @@ def test_a_cluster_with_busy_clients_is_polled_less_often_but_a_hang_is_not_dela
     assert found == from_file(packets)
     assert "server_missing" in [event.kind for _, event in found]
     assert n_polls < len(polls)
+
+
+def test_naming_the_port_does_not_make_clients_cause_more_polls(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With a port, each finished connection that did not carry Raft yields a diagnostic."""
+    clients = {time: Connection(Address("10.0.1.1", 2000 + time), Address("10.0.0.1", 9001)) for time in range(IDLE)}
+    visits = [(time, (*one.opening(), one.data(0, b"\x16\x03\x01" * 4), one.rst(12))) for time, one in clients.items()]
+    timed = [(1000 * time, frame) for time, frames in visits for frame in frames]
+    packets = numbered(by_time([*encrypted("none", IDLE), *sent_at(*timed)]))
+    polls, diagnose = [], gate.diagnose_cluster
+    monkeypatch.setattr(gate, "diagnose_cluster", lambda *given: polls.append(given[0].end) or diagnose(*given))
+    from_file(packets)
+    without_port, polls[:] = polls[:], []
+    from_file(packets, [9001])
+    assert polls == without_port
