@@ -6,7 +6,6 @@ comment. The format is described in docs/compatibility.md.
 
 from __future__ import annotations
 
-from ipaddress import ip_address
 from typing import cast, get_args
 
 from raft_dissect.values import ConnectError, Endpoint, Place, ProcessEvent, ProcessEventKind, TimePassed
@@ -61,5 +60,7 @@ def _failure(fields: dict[str, str]) -> tuple[Endpoint, ConnectError]:
 
 def _host(text: str) -> str:
     """Return `text` if it is an IP address, or raise ValueError. Zones are rejected, as they can hold any text."""
+    from ipaddress import ip_address  # imported lazily: start-up time
+
     ip_address(text.replace("%", " "))
     return text

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 from datetime import datetime, timedelta, timezone
-from http import HTTPStatus
-from statistics import median_low
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.health import follows, health
@@ -29,6 +27,7 @@ _UNREACHED: dict[ProbeOutcome, str] = {
 }
 _ROUND_NS = 5 * SECOND_NS
 """A probe is reported with the slowest of its round, so a server may have returned in between."""
+_HTTP_OK = 200
 _SKEW_SECONDS = 10
 """LXD and Incus store a heartbeat time every 10 s, and call a member offline when theirs is 20 s old."""
 
@@ -169,7 +168,7 @@ def _unready(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     names = sorted((name for name, probe in view.probes if probe.is_api_unavailable), key=str)
     if view.server in names and not (view.is_spare or has_leader(facts, view)):
         names.remove(view.server)
-    is_served = any(probe.api_status == HTTPStatus.OK for _, probe in view.probes)
+    is_served = any(probe.api_status == _HTTP_OK for _, probe in view.probes)
     if names and (is_served or health(facts).leader is not None):
         summary = f"the API of {servers(names)} is unavailable, as during a start or an incomplete upgrade"
         advice = Advice(
@@ -182,7 +181,7 @@ def _unready(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
 def _clocks(view: HostView) -> Iterator[Finding]:
     """Yield the members whose clocks are far from the median. Of two, either may be wrong."""
     offsets = {name: probe.clock_offset for name, probe in view.probes if probe.clock_offset is not None}
-    usual = median_low(offsets.values()) if offsets else 0
+    usual = sorted(offsets.values())[(len(offsets) - 1) // 2] if offsets else 0
     reference = next((name for name, offset in offsets.items() if offset == usual), "")
     for name, offset in offsets.items():
         if abs(offset - usual) >= _SKEW_SECONDS:
