@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from itertools import pairwise
+from bisect import bisect_left, bisect_right
+from itertools import accumulate, chain, pairwise
 from typing import TYPE_CHECKING
 
 from raft_dissect.observed.activity import PAUSE_NS, Timeline
@@ -88,7 +88,7 @@ def _peer(address: Endpoint, links: Sequence[EncryptedLink]) -> SealedPeer:
 
 def heartbeat(links: Collection[EncryptedLink]) -> tuple[int | None, int]:
     """Return the heartbeat interval in nanoseconds, and the number of intervals that agree with it."""
-    measured = sorted(interval for link in links for interval in link.heartbeats)
+    measured = sorted(chain.from_iterable(link.heartbeats for link in links))
     usual, count = _usual_interval(links)
     quartile = lower_quartile(measured)
     # A leader that never waits for long enough to send a heartbeat shows only the pace of its requests.
@@ -100,18 +100,21 @@ def heartbeat(links: Collection[EncryptedLink]) -> tuple[int | None, int]:
 
 def _usual_interval(links: Iterable[EncryptedLink]) -> tuple[int | None, int]:
     """Return the request interval that covers most of a leader's time, and how often it occurred."""
-    intervals = sorted(interval for link in links if link.leading() for interval in link.intervals)
-    best, total, begin, end, low = 0, 0, 0, 0, 0
-    for high, interval in enumerate(intervals, 1):
-        total += interval
-        while intervals[low] * _INTERVAL_TOLERANCE < interval:
-            total -= intervals[low]
-            low += 1
-        if total > best and high - low >= _MIN_INTERVALS:
-            best, begin, end = total, low, high
-    if not best or best < _MIN_COVER * sum(intervals):
+    intervals = sorted(chain.from_iterable(link.intervals for link in links if link.leading()))
+    sums = [0, *accumulate(intervals)]
+    best, begin, end, high = 0, 0, 0, 0
+    while high < len(intervals):  # visits each group of equal intervals that no other group contains
+        low = bisect_left(intervals, intervals[high], key=_longest_equal)
+        high = bisect_right(intervals, _longest_equal(intervals[low]))
+        if sums[high] - sums[low] > best and high - low >= _MIN_INTERVALS:
+            best, begin, end = sums[high] - sums[low], low, high
+    if not best or best < _MIN_COVER * sums[-1]:
         return None, 0
     return intervals[(begin + end) // 2], end - begin
+
+
+def _longest_equal(interval_ns: int) -> float:
+    return interval_ns * _INTERVAL_TOLERANCE
 
 
 def leaders(links: Sequence[EncryptedLink], interval_ns: int | None) -> tuple[SealedLeader, ...]:
