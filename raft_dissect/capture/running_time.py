@@ -11,7 +11,7 @@ from raft_dissect.values import CaptureProblem, Packet, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
 Item = PacketBlock | Packet | CaptureProblem | TimePassed | TlsSecrets | Undecrypted | ProcessEvent
 SET_BACK_NS = 10_000_000_000
@@ -120,11 +120,11 @@ class Ticks:
         """Skip the ticks up to and including `time_ns`."""
         self.next_ns = max(self.next_ns, time_ns // self._every * self._every + self._every)
 
-    def advance_to(self, time_ns: int) -> list[TimePassed]:
-        """Return the ticks up to and including `time_ns` that have not been returned yet."""
+    def advance_to(self, time_ns: int) -> Sequence[int]:
+        """Return the times of the ticks up to and including `time_ns` that have not been returned yet."""
         last = time_ns // self._every * self._every
         first, self.next_ns = self.next_ns, max(self.next_ns, last + self._every)
         if first < 0 or first > last:
             return []
         times = range(first, last + self._every, self._every)
-        return [TimePassed(time) for time in (times if len(times) <= _MAX_TICKS else (*times[: _MAX_TICKS - 1], last))]
+        return times if len(times) <= _MAX_TICKS else (*times[: _MAX_TICKS - 1], last)

@@ -130,6 +130,7 @@ class Dissection:
         self._time = time
         self._time_ns = 0
         self._read_ahead_ns = NEVER_NS
+        self._idle_until_ns = 0
         self._begun = False
         self._nothing = MessageBatch.of([])  # the result of most ticks
 
@@ -188,6 +189,13 @@ class Dissection:
         `observations` always include a batch's last packet, so they are exact only at the end of a batch.
         """
         self._read_ahead_ns = time_ns
+
+    def skip_idle_ticks(self, until_ns: int) -> None:
+        """With `together`, omit the ticks before a time (nanoseconds since the epoch) at which nothing happens.
+
+        A tick is still yielded if a timer expires, or if it is the last one before a packet.
+        """
+        self._idle_until_ns = until_ns
 
     def take_clients(self) -> Sequence[ClientEvent]:
         """Return the events of dqlite clients since the last call; none without `clients`."""
@@ -271,17 +279,20 @@ class Dissection:
         """Feed a block tick by tick. With `every_ns`, ticks with only ordinary messages are merged."""
         times, begin = block.columns.times, block.begin
         while begin < block.end:
-            yield from self._pass(beats, times[begin])
+            yield from self._pass(beats, times[begin], skips_idle=bool(every_ns))
             rest = block.part(begin, block.end)
             batch, begin = self._engine.feed_until(rest, beats.next_ns, every_ns, self._read_ahead_ns)
             self._time_ns = times[begin - 1]
             beats.skip_to(self._engine.statistics.last_ns or 0)
             yield batch, None
 
-    def _pass(self, beats: Ticks, time_ns: int) -> Iterator[tuple[MessageBatch, int]]:
+    def _pass(self, beats: Ticks, time_ns: int, *, skips_idle: bool = False) -> Iterator[tuple[MessageBatch, int]]:
         """Emit the ticks up to `time_ns`."""
-        for passed in beats.advance_to(time_ns):
-            yield self._feed(passed), passed.time_ns
+        ticks, engine = beats.advance_to(time_ns), self._engine
+        for tick_ns in ticks:
+            if not skips_idle or tick_ns == ticks[-1] or tick_ns >= self._idle_until_ns or tick_ns >= engine.timer_ns:
+                events = engine.pass_time(tick_ns)
+                yield MessageBatch.of(events) if events else self._nothing, tick_ns
 
     def _inside(self, batch: MessageBatch) -> MessageBatch:
         """Return the batch unchanged within the period. Before the period, keep only events that identify servers."""

@@ -10,13 +10,14 @@ from raft_dissect.events.watch import TICK_NS
 from raft_dissect.util.units import NEVER_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster import Analysis, Clusters
     from raft_dissect.dissection import Dissection
     from raft_dissect.events.folding import Folding
     from raft_dissect.events.kinds import ClusterEvent
     from raft_dissect.events.watch import Watch
+    from raft_dissect.values import Arrival
     from raft_dissect.values.batches import MessageBatch
 
     Poll = tuple[int, list[ClusterEvent]]
@@ -43,13 +44,14 @@ class WatchDriver:
             yield from self._take_ticks(batch)
         else:
             yield from self._take_tick(batch, tick_ns)
+        self._dissection.skip_idle_ticks(0 if self._arriving() else self._due())
         self._dissection.limit_read_ahead(self._watch.read_ahead_ns())
 
     def _take_tick(self, batch: MessageBatch, tick_ns: int) -> Iterator[Poll]:
         """Consume the batch that ends at a tick."""
         self._clusters.feed_batch(batch)
         self._watch.note(batch)
-        arriving = self._dissection.arriving() if self._clusters.present() else ()  # it visits every connection
+        arriving = self._arriving()
         if arriving or tick_ns >= self._due():
             yield tick_ns, self._watch.poll(tick_ns, arriving)
         self._next_ns = tick_ns + TICK_NS
@@ -113,6 +115,9 @@ class WatchDriver:
                 self._next_ns += TICK_NS
             else:
                 self._next_ns = min(due_ns + -due_ns % TICK_NS, behind_ns)
+
+    def _arriving(self) -> Sequence[Arrival]:
+        return self._dissection.arriving() if self._clusters.present() else ()  # it visits every open connection
 
     def _due(self) -> int:
         """Return the earliest time at which a poll may find something."""

@@ -194,7 +194,7 @@ class ObservedConnection:
     def close(self, end: End) -> None:
         """Record the first FIN or RST."""
         is_notified = self.alert is not None and end.place.time_ns - self.alert.place.time_ns <= _ALERT_NS
-        self.end = end._replace(by_client=self.alert.by_client) if self.alert is not None and is_notified else end
+        self.end = End(end.place, self.alert.by_client, end.is_reset) if self.alert and is_notified else end
 
     def reverse(self) -> None:
         """Swap client and server.

@@ -148,6 +148,8 @@ class Engine:
         self._lingering: deque[tuple[int, bytes, Connection]] = deque()  # with the key of one direction
         self._forgot = False
         self._has_process = False
+        self._unended: dict[bytes, Direction] = {}
+        """The directions that can still carry data. Under churn, most of `_directions` only linger."""
         self._within_payloads: list[Direction] | None = None
         """The directions inside a payload, or None after a packet or timer. Idle ticks need not scan for them."""
 
@@ -205,6 +207,11 @@ class Engine:
         self.statistics.last_ns = fast.now
         return batch, end
 
+    @property
+    def timer_ns(self) -> int:
+        """When the next timer expires, in nanoseconds since the epoch."""
+        return self._fast.due
+
     def pass_time(self, time_ns: int) -> Sequence[Event]:
         """Advance the capture time without a packet, and return the events of the timers that expire."""
         self._fast.now = max(self._fast.now, time_ns)
@@ -258,7 +265,7 @@ class Engine:
     def arriving(self) -> list[Arrival]:
         """Return the messages whose payload is still arriving, each with the bytes received so far."""
         if self._within_payloads is None:
-            self._within_payloads = within_payloads(self._directions)
+            self._within_payloads = within_payloads(self._unended)
         found = []
         for direction in self._within_payloads:
             message = direction.framer.arriving
@@ -291,6 +298,7 @@ class Engine:
         """End the capture: close every stream, and return the events of the data that was still buffered."""
         self._waiting.clear()
         self._lingering.clear()
+        self._unended.clear()
         self._fragments.close()
         connections = self._connections()
         self._fast.forget()  # first, so that each connection's memory is free for the events of the next
@@ -550,8 +558,7 @@ class Engine:
         """End a stream that has reached its FIN, and set the timer for a hole that the receiver has acknowledged."""
         reassembly = direction.reassembly
         if direction.fin != UNKNOWN and reassembly.next == direction.fin and not direction.ended:
-            direction.ended = True
-            direction.framer.end(place, "fin")
+            self._end_direction(direction, place, "fin")
             if direction.peer.ended:
                 self._linger(direction.connection)
         if not direction.waiting and reassembly.is_overdue:
@@ -640,8 +647,8 @@ class Engine:
         there.host, back.host = self._host(there), self._host(back)
         ignored = self._ports is not None and self._ports.isdisjoint(ports_of(key))
         Connection(there, back, ignored, place).update_fast_mode()
-        self._directions[back_key] = back
-        self._directions[key] = there  # a connection to itself has one key for both directions
+        self._directions[back_key] = self._unended[back_key] = back
+        self._directions[key] = self._unended[key] = there  # a connection to itself has one key for both directions
         return there
 
     def _host(self, direction: Direction) -> Host:
@@ -678,21 +685,17 @@ class Engine:
             direction.reassembly.flush(direction.fin, direction.fin_place, direction.last)
             self._transport.ended(connection)
             if not direction.ended:
-                direction.ended = True
-                self._end_stream(connection, direction, reason)
+                self._end_direction(direction, *_ending(direction, reason))
             direction.stray = None
             self._count_held(direction)
         connection.update_fast_mode()
         if not connection.ignored:
             self._count_connection(connection)
 
-    def _end_stream(self, connection: Connection, direction: Direction, reason: StreamEnd) -> None:
-        if direction.fin != UNKNOWN:
-            direction.framer.end(direction.fin_place, "fin")
-        elif connection.reset is not None:
-            direction.framer.end(connection.reset, "rst")
-        else:
-            direction.framer.end(direction.last, reason)
+    def _end_direction(self, direction: Direction, place: Place, reason: StreamEnd) -> None:
+        direction.ended = True
+        self._unended.pop(direction.key, None)
+        direction.framer.end(place, reason)
 
     def _count_connection(self, connection: Connection) -> None:
         kind = connection.kind
@@ -705,3 +708,11 @@ class Engine:
             return
         detail = f"a connection on a Raft port carries {STREAM_KINDS[kind]}"
         self._events.append(Diagnostic("not_raft", connection.first, connection.there.stream, None, None, detail))
+
+
+def _ending(direction: Direction, reason: StreamEnd) -> tuple[Place, StreamEnd]:
+    """Return where and why a direction ends, if its connection is ended for `reason`."""
+    if direction.fin != UNKNOWN:
+        return direction.fin_place, "fin"
+    reset = direction.connection.reset
+    return (direction.last, reason) if reset is None else (reset, "rst")

@@ -115,7 +115,7 @@ class Framer(FramerState):
 
     @property
     def _search(self) -> Search:
-        """The resynchronization search. It is created lazily, because most streams need it only at their end."""
+        """The resynchronization search. It is created lazily, because most streams never need it."""
         if self._sought is None:
             self._sought = Search(self._buffer, self._gaps)
         return self._sought
@@ -235,6 +235,14 @@ class Framer(FramerState):
 
     def end(self, place: Place, reason: StreamEnd) -> None:
         """End the stream, and report any unfinished message."""
+        if self._sought is not None or self._buffer or self.state not in (OPENING, MESSAGES, OTHER):
+            self._report_remains(place, reason)
+        if self.is_raft:
+            self._events.append(StreamClosed(self.stream, place, reason))
+        self._ignore()
+
+    def _report_remains(self, place: Place, reason: StreamEnd) -> None:
+        """Decide on the buffered bytes, pending gaps and partial message of a stream that ends."""
         self._search.cut_end = -1
         self._decide(0)
         if self.state == PAYLOAD and self._held and self.message is not None:
@@ -244,8 +252,6 @@ class Framer(FramerState):
         self._gaps.not_found(self._search.skipped + len(self._buffer))
         if self.is_raft:
             self._report_unfinished(place, reason)
-            self._events.append(StreamClosed(self.stream, place, reason))
-        self._ignore()
 
     def _step(self) -> bool:
         """Make one step of progress on the buffer, and return whether more progress may be possible."""

@@ -72,10 +72,9 @@ class Segment(NamedTuple):
         return opens_probe(self.packet[self.tcp : self.tcp + 24])
 
     @property
-    def window(self) -> int | None:
-        """The unscaled receive window; None if the snaplen cut it off."""
-        field = self.packet[self.tcp + 14 : self.tcp + 16]
-        return int.from_bytes(field, "big") if len(field) == 2 else None
+    def has_zero_window(self) -> bool:
+        """Whether the receive window is zero; False if the snaplen cut it off."""
+        return self.packet[self.tcp + 14 : self.tcp + 16] == b"\0\0"
 
     @property
     def has_synthesized_header(self) -> bool:
@@ -156,7 +155,7 @@ def host_of(key: bytes) -> bytes:
 
 def ports_of(key: bytes) -> tuple[int, int]:
     """Source and destination port of a direction."""
-    return int.from_bytes(key[-4:-2], "big"), int.from_bytes(key[-2:], "big")
+    return key[-4] << 8 | key[-3], key[-2] << 8 | key[-1]
 
 
 @lru_cache(maxsize=1024)
@@ -183,6 +182,7 @@ def ip_header(hosts: bytes, length: int, identification: int = 0) -> bytes:
     return _IPV4_HEADER.pack(0x45, 0, total if total <= _LARGEST else 0, identification, 0, _TTL, _TCP, 0) + hosts
 
 
+@lru_cache(maxsize=1024)
 def host_text(host: bytes) -> str:
     """An address in its usual text form."""
     if len(host) == _IPV4_LENGTH:

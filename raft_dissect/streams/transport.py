@@ -225,7 +225,7 @@ class Transport:
 
     def window(self, direction: Direction, segment: Segment, place: Place) -> None:
         """Record a zero window, unless the segment is a capture duplicate of the previous one."""
-        if segment.window != 0 or segment.flags & (SYN | FIN | RST):
+        if segment.flags & (SYN | FIN | RST) or not segment.has_zero_window:
             return
         zero_window, times = direction.zero_window, 1
         if zero_window is not None:

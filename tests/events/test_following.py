@@ -15,7 +15,9 @@ from raft_dissect.events.driver import WatchDriver
 from raft_dissect.events.watch import TICK_NS
 from tests.support.build.capture_files import enhanced, interface, pcap, section
 from tests.support.build.heartbeats import heartbeats
+from tests.support.build.packets import MILLISECOND, START, Address, Connection
 from tests.support.build.scripts import Script
+from tests.support.build.tcp_fields import sent_at
 from tests.support.drive.events import emitted
 from tests.support.effort import EVERY
 from tests.support.paths import TEST_DATA
@@ -88,6 +90,18 @@ def test_few_ticks_are_polled_after_a_brief_connection_loss(tmp_path: Path) -> N
     path.write_bytes(pcap(*script.packets()))
     _, n_polls = followed(path)
     assert n_polls < 1200 / 5
+
+
+def test_idle_ticks_are_omitted_except_for_timers_and_the_last_before_a_packet(tmp_path: Path) -> None:
+    """The engine ends a connection one second after its reset."""
+    connection = Connection(Address("10.0.0.1", 40_000), Address("10.0.0.2", 9001))
+    timed = [*((0, frame) for frame in connection.opening()), (50, connection.rst(0)), (3050, connection.rst(0))]
+    path = tmp_path / "idle.pcap"
+    path.write_bytes(pcap(*sent_at(*timed)))
+    dissection = Dissection(path)
+    dissection.skip_idle_ticks(START + 2800 * MILLISECOND)
+    ticks = [tick_ns for _, tick_ns in dissection.beats(TICK_NS, together=True) if tick_ns is not None]
+    assert [(tick_ns - START) // MILLISECOND for tick_ns in ticks] == [1100, 2800, 2900, 3000]
 
 
 def test_damage_before_the_first_packet_does_not_start_the_ticks_in_1970(tmp_path: Path) -> None:
