@@ -246,7 +246,7 @@ class _OpenFile:
                 describe_unknown,  # imported lazily: most files are captures
             )
 
-            inside = "" if self.content is self._raw else "what is compressed in it is no capture: "
+            inside = "" if self.content is self._raw else "after decompression, "
             # The writer of a pipe may leave it open without sending more.
             head = self._peek(_UNKNOWN_SIZE if self.size is not None else 0)
             raise CaptureError(self._path, inside + describe_unknown(head, self._path))

@@ -9,12 +9,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raft_dissect.anonymous import Anonymizer, clients
+from raft_dissect.anonymous import clients
 from raft_dissect.anonymous.identifiers import Identifiers
 from raft_dissect.anonymous.plain_clients import PlainClients
 from raft_dissect.streams.checksum import checksum
 from raft_dissect.values import Packet, Place
-from raft_dissect.values.batches import PacketBlock
 from raft_dissect.values.clients import ClientMessage
 from raft_dissect.wire import table
 from raft_dissect.wire.client_codec import HEAD, Value, encode_request, encode_response
@@ -24,25 +23,13 @@ from tests.support.build import canary_packets
 from tests.support.build.canaries import Canaries
 from tests.support.build.capture_files import read
 from tests.support.build.packets import ACK, ETHERNET, LINKS, Address, Connection, capture, ethernet, ipv4, ipv6, tcp
-from tests.support.seeding import seed_randomness
+from tests.support.drive.anonymizer import anonymized
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
     from pathlib import Path
 
 STAMPS = b"\1\1\x08\x0a" + bytes(range(1, 9))
-
-
-def anonymized(items: Sequence[Packet | PacketBlock]) -> list[Packet]:
-    """The result with a fixed key."""
-    with pytest.MonkeyPatch.context() as patch:
-        seed_randomness(patch)
-        anonymizer = Anonymizer()
-        for item in items:
-            anonymizer.scan(item)
-        anonymizer.finish()
-        rewritten = anonymizer.rewritten(items)
-        return [packet for item in rewritten for packet in (item if isinstance(item, PacketBlock) else [item])]
 
 
 def assert_same(packets: Sequence[Packet]) -> None:

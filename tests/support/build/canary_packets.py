@@ -12,6 +12,9 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from raft_dissect import wire
+from raft_dissect.capture.host_records import encode_facts
+from raft_dissect.values.host import HostFacts, NodeRecord, Probe, ServerProcess
+from raft_dissect.values.members import Member
 from raft_dissect.wire import table
 from raft_dissect.wire.client_codec import Value, encode_request, encode_response
 from raft_dissect.wire.dqlite import Command, Database, encode_command, encode_snapshot
@@ -81,6 +84,28 @@ def _process_events(secret: Canaries) -> Iterator[str]:
     yield f"connect_failed peer={secret.ipv4('peer')}:9001 error={secret.name('unknown error')}"
     yield f"exited hosts=fe80::1%{secret.name('zone')}"
     yield secret.name("unknown event")
+    yield f"inspected {encode_facts(_host_facts(secret)).decode()}"
+
+
+def _host_facts(secret: Canaries) -> HostFacts:
+    def address(place: str) -> str:
+        return f"{secret.ipv4(place)}:9001"
+
+    def member() -> Member:
+        named = f"{secret.name('host of a member')}:9001"
+        return Member(named, "voter", name=secret.name("member name"), resolved=(address("resolved member"),))
+
+    lists = {key: (address(key),) for key in ("other_listeners", "peers", "callers")}
+    return HostFacts(
+        members=(member(),),
+        own=member(),
+        process=ServerProcess(START, **lists),
+        configured_address=address("configured"),
+        unusable_file=secret.name("unusable file"),
+        blocking_file=secret.name("blocking file"),
+        records=(NodeRecord(address("node record"), 1, 1),),
+        probes=(Probe(address("probed"), "refused"),),
+    )
 
 
 def _packed(address: str) -> bytes:
@@ -207,6 +232,7 @@ def _other_protocols(secret: Canaries) -> Iterator[bytes]:
     records = b"\x16\x03\x01\0\x34" + hello + b"\x17\x03\x03\0\x28" + secret.blob("TLS record", 40)
     yield from _connection(secret).whole(records, sizes=(30, 29))
     yield from _connection(secret).whole(secret.blob("unknown protocol", 64))
+    yield from _connection(secret).whole(wire.encode_handshake("raft", 1, f"{secret.name('handshake')}:9001"))
     # A capture that begins inside a response, at a row that looks like the start of a client's connection.
     row = struct.pack("<3Q", 1, secret.integer("integer at the start of a capture", 27), 1)
     yield _connection(secret).data(0, row)
@@ -325,11 +351,16 @@ def _clients(secret: Canaries, writes: list[canary_sql.Statement], connection: C
             rows = tuple(tuple(_value(value or 0) for value in row) for row in cursor)
             columns = tuple(column[0] for column in cursor.description)
             exchange("QUERY_SQL", asked, "ROWS", columns=columns, rows=rows, end=DONE)
-    for suffix in (b"", b"\1\x63" + bytes(6) + secret.blob("parameter of an unknown type", 8)):
+    large = (_value(secret.text("parameter too large for the fast path").ljust(1 << 16)),)
+    exchange("EXEC", {"database": 0, "statement": 0, "parameters": large}, "EMPTY")
+    exchange("INTERRUPT", {"database": secret.integer("implausible database id", secrecy="name")}, "EMPTY")
+    stale = b"\1\5" + secret.blob("padding of the parameter types", 6, "name") + bytes(8)
+    for suffix in (b"", stale, b"\1\x63" + bytes(6) + secret.blob("parameter of an unknown type", 8)):
         body = bytes(8) + b"SELECT 1\0" + secret.blob("padding of a text", 7) + suffix
         dialogue.send(struct.pack("<IBBH", len(body) // 8, 8, 0, 0) + body)
         dialogue.answer(struct.pack("<IBBH", 1, 8, 0, 0) + secret.blob("unused word of a response", 8))
     # Before dqlite 1.6, the leader's address has no id before it.
-    legacy = f"é{secret.name('legacy leader')}:1".encode().ljust(24, b"\0")
-    dialogue.send(encode_request("LEADER", {})).answer(struct.pack("<IBBH", 3, 1, 0, 0) + legacy)
+    for start in ("", "é"):
+        legacy = f"{start}{secret.text('legacy leader', 'name', 8 - len(start.encode()))}.example:1".encode()
+        dialogue.send(encode_request("LEADER", {})).answer(struct.pack("<IBBH24s", 3, 1, 0, 0, legacy))
     yield from dialogue.frames

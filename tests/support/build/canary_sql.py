@@ -77,6 +77,8 @@ def failures(secret: Canaries) -> list[Statement]:
         (f"SELECT '{secret.text('unterminated string')}", ()),
         (f"SELECT 1{secret.text('unrecognized token')}", ()),
         (f"INSERT INTO lookalike VALUES ({secret.text('unquoted string')}, 1, 1, 1, 1)", ()),
+        (f'SELECT * FROM "{secret.name("quoted name")}", [{secret.name("name in brackets")}]', ()),
+        (f"SELECT :{secret.name('named parameter')} FROM missing", ()),
         (f"PRAGMA key = {secret.text('pragma')}", ()),
         (f"PRAGMA user_version = {secret.integer('user version', 31)}", ()),
         (f"CREATE VIRTUAL TABLE v USING nothing({secret.text('module argument')})", ()),
