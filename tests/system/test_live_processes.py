@@ -85,4 +85,4 @@ def test_live_says_why_a_process_may_have_yielded_nothing(traffic: Sequence[byte
         both.send(*traffic)
         process.terminate()
         _, errors = process.communicate(timeout=60)
-    assert reason in errors if reason else errors == ""
+    assert reason in errors if reason else errors == "", errors

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
 import subprocess
 import threading
@@ -87,6 +88,8 @@ class Live:
             stderr=subprocess.PIPE,
             env=self._environment,
         )
+        with suppress(PermissionError):  # otherwise a busy machine starves it until the kernel drops packets
+            os.setpriority(os.PRIO_PROCESS, self.pid, -10)
         self._waits = [_Waited(Path(f"/proc/{self.pid}"))]
         self._reader.start()
         self._watcher.start()
