@@ -266,6 +266,7 @@ def _commands(secret: Canaries, writes: list[canary_sql.Statement]) -> tuple[lis
     changes, image = _database(secret, writes)
     interior = b"\x05\0\0\0\1\1\xf0\0" + secret.blob("right child of a false page", 4) + b"\1\xf0"
     false_pages = {900: secret.blob("page of no b-tree", PAGE), 901: interior.ljust(PAGE, b"\1")}
+    false_pages[904] = secret.blob("like the link of an overflow page", 4).ljust(PAGE, b"\0")
     stale = bytearray(_frames_command(name, {902: bytes(PAGE)}))
     stale[2:8], stale[24:32] = secret.blob("command padding", 6), secret.blob("transaction id", 8)
     commands = [
