@@ -74,6 +74,8 @@ class Lab:
         self.is_lxd = situation.plan.product == "lxd"
         self.never_listening: list[int] = []
         """The members whose process hangs before it has a socket, so that only their directory identifies them."""
+        self.restarting: list[int] = []
+        """The members whose process changes during a check, which therefore sees all processes."""
         self.finished = threading.Event()
         situation.cleanup.callback(self.finished.set)
 
@@ -95,21 +97,25 @@ class Lab:
 
     def at(self, host: int) -> list[str]:
         """The prefix of a command that runs on a member's host."""
+        if host in self.restarting:
+            return [*self.network.command(host)]
         return [*self.network.command(host), *seeing_only(*filter(None, [self.cluster.process(host)]))]
 
     def health(self, host: int, *options: str) -> tuple[int, str, float]:
         """Return the exit code, the output and the seconds of one run."""
         options = (*options, "--write", str(self.folder / f"{len(self.results)}-at{host}.pcapng"))
-        if self.cluster.process(host) is None or host in self.never_listening:  # the directory is in no usual place
-            options = (*options, "--data-dir", str(self.data(host)))
+        if self.cluster.process(host) is None or host in (*self.never_listening, *self.restarting):
+            options = (*options, "--data-dir", str(self.data(host)))  # the directory is in no usual place
         command, begun = [*self.at(host), *self.program, "health", "--quiet", *options], time.monotonic()
         # Linux divides the CPU time among sessions, and an operator has one of their own.
         done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False, start_new_session=True)
         return done.returncode, f"{done.stdout}{done.stderr}".strip(), time.monotonic() - begun
 
-    def expect_local_health(self, hosts: Sequence[int] = ()) -> None:
+    def expect_local_health(self, hosts: Sequence[int] = (), *, is_healthy: bool = True) -> None:
+        codes = (HEALTHY,) if is_healthy else (DEGRADED, NO_LEADER, UNKNOWN)
         for host, code, output, seconds in self._everywhere("--local", hosts):
-            self.results.append(Result(f"at {host} --local", "ok" if code == HEALTHY else "MISSED", output, seconds))
+            verdict = "ok" if code in codes else "FALSE" if code == HEALTHY else "MISSED"
+            self.results.append(Result(f"at {host} --local", verdict, output, seconds))
 
     def expect(self, truth: Truth, hosts: Sequence[int] = ()) -> None:
         begun = time.time()

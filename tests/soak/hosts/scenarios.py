@@ -16,7 +16,7 @@ from tests.drills import clock
 from tests.drills.situation import Situation
 from tests.drills.situations import SITUATIONS, field_faults
 from tests.drills.truth import Surroundings
-from tests.soak.hosts.lab import DEGRADED, HEALTHY, NO_LEADER, Result, Scenario, Truth
+from tests.soak.hosts.lab import DEGRADED, HEALTHY, NO_LEADER, Scenario, Truth
 from tests.soak.hosts.procedures import failing_probes, ssh_recipe, thousand_probes
 
 if TYPE_CHECKING:
@@ -227,15 +227,19 @@ def incomplete_upgrade(lab: Lab) -> None:
 
 
 def restart_loop(lab: Lab) -> None:
-    """Each check starts just after a restart, and the process outlives the shortest watch."""
+    """The process stays up for longer than the shortest watch."""
     victim = lab.members[2]
-    for option in ("--probe", "--local"):
+    lab.restarting.append(victim)
+
+    def restart() -> None:
         lab.inflict("kill", victim)
         lab.cluster.launch(victim)
-        clock.sleep(1)
-        code, output, seconds = lab.health(victim, option, "--for", "4")
-        is_named = code != HEALTHY and "started only" in output
-        lab.results.append(Result(f"at {victim}* {option}", "ok" if is_named else "MISSED", output, seconds))
+
+    lab.situation.repeat(restart, 8)
+    clock.sleep(1)
+    for _ in range(2):
+        lab.expect(Truth([DEGRADED], [victim], "restart loop|started only|is not running"), [victim])
+        lab.expect_local_health([victim], is_healthy=False)
 
 
 def lagging_standby(lab: Lab) -> None:
