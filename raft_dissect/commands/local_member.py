@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import time
+from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.commands.capturing import detect, import_all
@@ -16,10 +17,14 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.capturing import Capturing
     from raft_dissect.capture.detection import Sources
+    from raft_dissect.capture.detection.servers import LocalServer
     from raft_dissect.values import MemberList
     from raft_dissect.values.host import HostFacts
 
 _RETRY_SECONDS = 1.0
+_ATTEMPTS = 3
+"""In a restart loop, the process can start or exit while it is being detected."""
+_RESCAN_SECONDS = 0.3
 
 
 class LocalMember(NamedTuple):
@@ -40,25 +45,24 @@ def find_member(options: argparse.Namespace, deadline: float) -> LocalMember | N
         return LocalMember(detect(options))
     from raft_dissect.capture.detection.servers import find_servers
     from raft_dissect.capture.processes.finding import KNOWN, name_of
-    from raft_dissect.host.stopped import uses
 
-    while True:
+    for attempt in count(1):
         scan = find_servers()
-        running = [
-            server
-            for server in scan.servers
-            if (uses(server, options.data_dir) if options.data_dir else not server.is_standalone)
-            if not options.port or {*options.port} & {*server.ports, *(port for _, port in server.member_addresses)}
-        ]
-        if running and options.data_dir:
-            options.pid = running[0].pid
+        running = [server for server in scan.servers if _is_wanted(server, options)]
         # A process that cannot be inspected may be the server.
         is_blind = any(os.geteuid() != 0 or name_of(pid) in KNOWN for pid in scan.denied)
-        if running or (is_blind and not (options.probe and options.members)):
+        if running and (options.data_dir or (len(running) == 1 and not options.port)):
+            if (sources := _sources(running[0], options)) is not None:
+                return LocalMember(sources)
+        elif running or (is_blind and not (options.probe and options.members)):
             return LocalMember(detect(options))
-        if time.monotonic() + _RETRY_SECONDS >= deadline:
+        is_used = _is_used(options.data_dir)
+        is_changing = attempt < _ATTEMPTS and (running or is_used)
+        if not is_changing and time.monotonic() + _RETRY_SECONDS >= deadline:
             break
-        time.sleep(_RETRY_SECONDS)
+        time.sleep(_RESCAN_SECONDS if is_changing else _RETRY_SECONDS)
+    if is_used and not is_blind:
+        usage(f"the process that uses {options.data_dir} was not recognized as a server; select it with --pid")
     folders = [] if is_blind else _stopped(options)
     if len(folders) > 1:
         usage(f"no Raft server is running; select a data directory with --data-dir: {', '.join(folders)}")
@@ -68,9 +72,38 @@ def find_member(options: argparse.Namespace, deadline: float) -> LocalMember | N
     return None if is_reported else LocalMember(detect(options))
 
 
+def _is_wanted(server: LocalServer, options: argparse.Namespace) -> bool:
+    from raft_dissect.host.stopped import uses
+
+    ports = {*server.ports, *(port for _, port in server.member_addresses)}
+    is_member = uses(server, options.data_dir) if options.data_dir else not server.is_standalone
+    return is_member and not (options.port and ports.isdisjoint(options.port))
+
+
+def _sources(server: LocalServer, options: argparse.Namespace) -> Sources | None:
+    """Like `detect`, for a server that has been found; None if it has exited since."""
+    from raft_dissect.capture.detection.sources import sources_of
+    from raft_dissect.capture.errors import CaptureError
+
+    try:
+        sources = sources_of(server, options.port)
+    except CaptureError:
+        if os.path.exists(f"/proc/{server.pid}/ns/net"):
+            raise
+        return None
+    options.port = sources.ports
+    return sources
+
+
+def _is_used(folder: str | None) -> bool:
+    """Whether a process uses the directory of `--data-dir`."""
+    from raft_dissect.disk.host import is_in_use
+
+    return folder is not None and is_in_use(os.path.realpath(folder))
+
+
 def _stopped(options: argparse.Namespace) -> list[str]:
     from raft_dissect.capture.errors import CaptureError
-    from raft_dissect.disk.host import is_in_use
     from raft_dissect.disk.sources import read_small_files
     from raft_dissect.host.stopped import stopped_directories
 
@@ -80,8 +113,6 @@ def _stopped(options: argparse.Namespace) -> list[str]:
         folder = os.path.realpath(options.data_dir)
         if read_small_files(folder).own is None:
             usage(f"{options.data_dir} is not the Raft directory of a member: it has no info.yaml, nor ../local.db")
-        if is_in_use(folder):
-            usage(f"the process that uses {options.data_dir} was not recognized as a server; select it with --pid")
     except OSError as error:
         raise CaptureError(error.filename or "this host", error.strerror or str(error)) from None
     return [folder]

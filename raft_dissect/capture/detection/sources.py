@@ -67,7 +67,11 @@ def detect_sources(pid: int | None = None, ports: Collection[int] | None = None)
     server. Raises SelectionError if there is no server or more than one, UnavailableError if inspecting it is not
     permitted, and CaptureError if `pid` cannot be a server.
     """
-    server = select_server(find_servers(), pid, ports)
+    return sources_of(select_server(find_servers(), pid, ports), ports)
+
+
+def sources_of(server: LocalServer, ports: Collection[int] | None) -> Sources:
+    """Determine what to capture for a server. Raises CaptureError if its process has exited."""
     try:
         namespace = server.pid if has_other_network(server.pid) else None
     except OSError as error:
