@@ -141,6 +141,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         open_files=facts.process.open_files,
         max_open_files=facts.process.max_open_files,
         stalled_on=facts.process.stalled_on,
+        slow_appends_ms=facts.process.slow_appends_ms,
     )
     return HostFacts(
         members=tuple(map(member, facts.members)),

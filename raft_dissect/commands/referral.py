@@ -86,7 +86,9 @@ def with_wait_hint(conditions: tuple[Condition, ...], *, is_cut_short: bool) -> 
             and not (condition.findings or condition.has_doubts)
         ):
             statement = condition.statement and reason
-            return condition._replace(state="unknown", reason=reason, next_step=_WAIT, statement=statement)
+            return condition._replace(
+                state="unknown", reason=reason, next_step=_WAIT, statement=statement, has_doubts=True
+            )
         step = condition.next_step
         return condition._replace(next_step=step and Text(template_of(step).replace("capture for longer", _WAIT)))
 

@@ -10,7 +10,7 @@ from raft_dissect.diagnosis.probes import certificate_faults, peer_faults
 from raft_dissect.diagnosis.words import SAFE_RESTART, listed, quorum_impact, server, servers
 from raft_dissect.util.addresses import split
 from raft_dissect.util.units import counted, duration
-from raft_dissect.values.host import RECENT_SECONDS
+from raft_dissect.values.host import RECENT_SECONDS, SLOW_WRITE_MS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
 
 _SEGMENT_BYTES = 8 << 20
 """A server allocates its log in files of this size."""
-_SLOW_WRITE_MS = 500
 _RUN_DISK = Advice("run `sudo raft-dissect disk` before you change anything")
 
 
@@ -67,7 +66,7 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
 
 
 def _storage(view: HostView, name: ServerName) -> Iterator[Finding]:
-    free_bytes, write_ms = view.facts.free_bytes, view.facts.write_ms
+    free_bytes = view.facts.free_bytes
     if view.facts.is_read_only:
         text = Description("has a read-only data directory", "it cannot persist entries or votes")
         yield _finding("storage_unwritable", name, text, Advice("check the kernel log for disk errors"), "problem")
@@ -77,9 +76,19 @@ def _storage(view: HostView, name: ServerName) -> Iterator[Finding]:
         )
         advice = Advice("free some space, but delete nothing in the data directory")
         yield _finding("storage_unwritable", name, text, advice, "problem")
-    elif write_ms is not None and write_ms >= _SLOW_WRITE_MS:
-        text = Description("has a slow disk", f"its device took {duration(write_ms / 1000)} for each recent write")
-        yield _finding("process_stalled", name, text, Advice("check the disk and its other users with `iostat -x`"))
+    elif (detail := _slow_disk(view)) is not None:
+        advice = Advice("check the disk and its other users with `iostat -x`")
+        yield _finding("process_stalled", name, Description("has a slow disk", detail), advice)
+
+
+def _slow_disk(view: HostView) -> str | None:
+    """Return the evidence of a slow disk. A single stall is none."""
+    write_ms, appends = view.facts.write_ms, view.slow_appends_ms
+    if len(appends) > 1:
+        return f"{len(appends)} recent writes to its log blocked for at least {duration(min(appends) / 1000)} each"
+    if write_ms is not None and write_ms >= SLOW_WRITE_MS:
+        return f"its device took {duration(write_ms / 1000)} for each recent write"
+    return None
 
 
 def _membership(view: HostView, name: ServerName) -> Iterator[Finding]:

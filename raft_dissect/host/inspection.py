@@ -22,7 +22,7 @@ from raft_dissect.disk.sources import read_directories, read_small_files, stored
 from raft_dissect.disk.startup import likely_library, newest_metadata, start
 from raft_dissect.host.lxd_records import with_lxd_records
 from raft_dissect.host.probes import ip_addresses
-from raft_dissect.host.process import DiskWrites, disk_writes, inspect_process
+from raft_dissect.host.process import DiskWrites, disk_writes, inspect_process, write_latency_ms
 from raft_dissect.util.addresses import canonical, is_place, split
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint
@@ -40,7 +40,6 @@ _USABLE_STATES = ("01", "0A")
 """ESTABLISHED and LISTEN in /proc/net/tcp."""
 _READ_ONLY_OPTIONS = {"ro", "emergency_ro", "shutdown"}
 """After an error in ext4, recent kernels show one of these mount options instead of setting the read-only flag."""
-_MIN_WRITES = 2
 _DISK_SAMPLES = 5
 """The latency of the disk is averaged over this many inspections."""
 
@@ -79,8 +78,7 @@ def inspections(target: Target) -> Iterator[tuple[HostFacts, LocalServer | None]
     while True:
         if identity is not None and (sample := disk_writes(identity[0])) is not None:
             samples.append(sample)
-            writes, milliseconds = (new - old for new, old in zip(sample, samples[0], strict=True))
-            facts = facts._replace(write_ms=milliseconds // writes if writes >= _MIN_WRITES else None)
+            facts = facts._replace(write_ms=write_latency_ms(samples))
         if server is not None and facts.process is not None:
             starts[server.pid] = facts.process.started_ns
         starts = {pid: at_ns for pid, at_ns in starts.items() if time.time_ns() - at_ns <= RECENT_SECONDS * SECOND_NS}

@@ -6,14 +6,15 @@ import os
 import re
 import time
 from contextlib import suppress
+from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.util.units import SECOND_NS
-from raft_dissect.values.host import ServerProcess
+from raft_dissect.values.host import SLOW_WRITE_MS, ServerProcess
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
     from raft_dissect.values.host import Resource
 
@@ -23,6 +24,7 @@ _STARTED_FIELD = 19
 """The position of the start time in /proc/PID/stat, after the process name."""
 _BLOCKED_SECONDS = 2.0
 _POLL_SECONDS = 0.05
+_APPENDS_SECONDS = 10.0
 _IO_SUBMIT = {"x86_64": "209", "aarch64": "2"}
 """The number of the system call that writes the log. Its first argument is not a file descriptor."""
 
@@ -32,6 +34,43 @@ class DiskWrites(NamedTuple):
 
     completed: int
     milliseconds: int
+
+
+class SlowAppends:
+    """Times the system calls that write the log, by sampling a server's threads.
+
+    These calls block on file systems without asynchronous I/O, such as ZFS, which also have no device statistics.
+    """
+
+    def __init__(self) -> None:
+        self._begun: dict[tuple[str, str], float] = {}
+        self._slow: dict[float, float] = {}  # the latest sample of each slow call, by its first sample
+
+    def note(self, calls: Collection[tuple[str, str]], now: float) -> None:
+        """Record the result of `appending` at a time in seconds. Calls that overlap count as one stall."""
+        self._begun = {call: self._begun.get(call, now) for call in calls}
+        first = min(self._begun.values(), default=now)
+        if now - first >= SLOW_WRITE_MS / 1000:
+            first = next((begun for begun, last in self._slow.items() if last >= first), first)
+            self._slow[first] = now
+        self._slow = {begun: last for begun, last in self._slow.items() if now - last <= _APPENDS_SECONDS}
+
+    @property
+    def milliseconds(self) -> tuple[int, ...]:
+        """The durations of the recent stalls, oldest first."""
+        return tuple(round((last - first) * 1000) for first, last in self._slow.items())
+
+
+def appending(pid: int) -> list[tuple[str, str]]:
+    """Identify the calls in which threads are blocked while they write the log."""
+    calls = []
+    with suppress(OSError):  # it has exited
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            with suppress(OSError):
+                task = Path(f"/proc/{pid}/task/{thread}")
+                if (task / "syscall").read_text().partition(" ")[0] == _IO_SUBMIT.get(os.uname().machine):
+                    calls.append((thread, _switches(task)))
+    return calls
 
 
 def inspect_process(pid: int, folder: str | None) -> ServerProcess:
@@ -67,6 +106,17 @@ def disk_writes(device: int) -> DiskWrites | None:
             if fields[:2] == number:
                 return DiskWrites(int(fields[7]), int(fields[10]))
     return None
+
+
+def write_latency_ms(samples: Sequence[DiskWrites]) -> int | None:
+    """Return the mean latency over successive totals, as far as two intervals show it. One may hold a single stall."""
+
+    def mean(old: DiskWrites, new: DiskWrites) -> int:
+        return (new.milliseconds - old.milliseconds) // (new.completed - old.completed)
+
+    means = sorted(mean(old, new) for old, new in pairwise(samples) if new.completed > old.completed)
+    is_valid = len(means) > 1 and samples[-1].completed > samples[0].completed
+    return min(means[-2], mean(samples[0], samples[-1])) if is_valid else None
 
 
 def _status(pid: int | str) -> list[bytes]:
@@ -108,8 +158,13 @@ def _call_on(pid: int, thread: str, folder: str) -> str | None:
             path = f"/proc/{pid}/root{os.readlink(f'/proc/{pid}/fd/{int(argument, 16)}')}"
             if folder not in (path, os.path.dirname(path)):
                 return None
-        return (task / "status").read_text().partition("voluntary_ctxt_switches")[2]  # they change once it runs
+        return _switches(task)
     return None
+
+
+def _switches(task: Path) -> str:
+    """Return a thread's counts of context switches, which change once it runs."""
+    return (task / "status").read_text().partition("voluntary_ctxt_switches")[2]
 
 
 def _is_stalled(pressure: str) -> bool:

@@ -6,6 +6,7 @@ it starts another process, which drops root before it resolves names and probes 
 
 from __future__ import annotations
 
+import math
 import os
 import select
 import signal
@@ -21,6 +22,7 @@ from raft_dissect.capture.interfaces.namespaces import has_other_network, networ
 from raft_dissect.capture.interfaces.privileges import drop_privileges
 from raft_dissect.host.inspection import inspections, with_addresses
 from raft_dissect.host.probes import Api, probe, resolve
+from raft_dissect.host.process import SlowAppends, appending
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -32,6 +34,7 @@ if TYPE_CHECKING:
     from raft_dissect.values.host import HostFacts
 
 _PAUSE_SECONDS = 2.0
+_SAMPLE_SECONDS = 0.1
 _FIRST_SECONDS = 5.0
 """How long to wait for the first facts of a running server. A hanging file system must not prevent the capture."""
 _EXIT_SECONDS = 0.5
@@ -109,19 +112,30 @@ def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None,
         if probes:
             parent.sendall(encode_facts(facts._replace(probes=probe(facts.members, api=api))) + b"\n")
 
+    appends = SlowAppends()
     with network_of(namespace):
         for number, (facts, server) in enumerate(inspections(target)):
-            has_sent = _run_round(partial(send, facts, server, is_first=not number), parent)
-            if not has_sent or select.select([parent], [], [], _PAUSE_SECONDS)[0]:
+            process = facts.process and facts.process._replace(slow_appends_ms=appends.milliseconds)
+            wait = partial(_wait_and_sample, appends, server)
+            job = partial(send, facts._replace(process=process), server, is_first=not number)
+            if not _run_round(job, parent, wait) or wait([parent.fileno()], _PAUSE_SECONDS):
                 return
 
 
-def _run_round(send: Callable[[], None], parent: socket.socket) -> bool:
+def _wait_and_sample(appends: SlowAppends, server: LocalServer | None, files: list[int], seconds: float) -> list[int]:
+    """Return the files that become readable within `seconds`, and time the server's writes meanwhile."""
+    deadline = time.monotonic() + seconds
+    while not (ready := select.select(files, [], [], _SAMPLE_SECONDS)[0]) and time.monotonic() < deadline:
+        appends.note(() if server is None else appending(server.pid), time.monotonic())
+    return ready
+
+
+def _run_round(send: Callable[[], None], parent: socket.socket, wait: Callable[[list[int], float], list[int]]) -> bool:
     """Run a function in another process until it ends, or until the parent leaves. Return whether it has ended."""
     finished, running = os.pipe()
     child = _forked(send)
     os.close(running)
-    has_left = parent.fileno() in select.select([parent.fileno(), finished], [], [])[0]
+    has_left = parent.fileno() in wait([parent.fileno(), finished], math.inf)
     os.close(finished)
     if has_left:
         os.kill(child, signal.SIGKILL)

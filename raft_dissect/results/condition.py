@@ -54,6 +54,7 @@ _DOUBTS = {
     "dropped": "the capture dropped packets, and lacks an acknowledgement that has been due for {}",
     "idle": "its log has not been written for {}, although LXD and Incus store their heartbeats every 10 s by default",
     "no_client": "{server} has no client connection to it, while all other voters send statements",
+    "behind": "{server} has been lagging for at least {}",
 }
 """Maps each kind of `WriteDoubt` to its description."""
 
@@ -263,8 +264,9 @@ def _unsure(facts: ClusterFacts, found: Health, known: Condition, leader: Server
 
 def _doubt(facts: ClusterFacts, leader: ServerName, follower: ServerName | None) -> Step | None:
     """Return the first sign of trouble that is too weak for a finding."""
-    if facts.write_doubt is not None:
-        return write_doubt(facts, facts.write_doubt, leader)
+    doubt, proven = facts.write_doubt, {backlog.follower for backlog in facts.backlogs}
+    if doubt is not None and not (doubt.kind == "behind" and doubt.server in proven):
+        return write_doubt(facts, doubt, leader)
     for view in facts.hosts:
         if view.server in (follower, *voters_of(facts)) and (young := recent_start(view)) is not None:
             return young

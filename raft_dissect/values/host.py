@@ -18,6 +18,8 @@ PROBE_MSS = 613
 It is small, so that a path that loses large packets does not make a peer look hung.
 """
 RECENT_SECONDS = 30
+SLOW_WRITE_MS = 500
+"""A host's disk is slow if its writes keep taking this long."""
 HEARTBEAT_ROUND_SECONDS = 20
 """The longest time between two writes of LXD or Incus with default settings. A round of heartbeats starts every 10 s,
 and ends with a write after a random delay."""
@@ -91,6 +93,8 @@ class ServerProcess(NamedTuple):
     max_open_files: int | None = None
     stalled_on: tuple[Resource, ...] = ()
     """The resources for which its whole cgroup waited during most of the last ten seconds, or a thread for two."""
+    slow_appends_ms: tuple[int, ...] = ()
+    """Lower bounds for the recent system calls that blocked for long while they wrote its log, oldest first."""
 
     @property
     def is_out_of_files(self) -> bool:

@@ -201,6 +201,27 @@ def test_a_stand_by_that_has_rejected_entries_is_named_until_it_has_caught_up(ca
     assert (record["state"], record["catching_up"], states(record)[3]) == ("healthy", [4], "lagging")
 
 
+@pytest.mark.parametrize("reads_requests", [True, False])
+@pytest.mark.parametrize(
+    ("seconds", "text"), [(4, "unknown: .* server node4 has been lagging"), (8, "healthy: .* still catching up")]
+)
+def test_a_stand_by_that_is_far_behind_rules_out_healthy_until_it_is_named(capture, reads_requests, seconds, text):
+    """It acknowledges entries that were sent long before. A capture that begins within a request cannot read those."""
+    script = Script()
+    for number in range(4 * seconds):
+        for follower in (2, 3, 4)[: 2 + reads_requests]:
+            script.at(250 * number).append(1, follower, 2, (2, 100 + number), command(2))
+        script.result(2, 1, 2, 101 + number).result(3, 1, 2, 101 + number).result(4, 1, 2, 40 + number // 2)
+    assert re.match(text, run("health", capture(host(1, (*THREE, "standby")), script.packets(), seconds)).out)
+
+
+@pytest.mark.parametrize(("at", "packets"), [(1, LEADING), (2, FOLLOWING)], ids=["leader", "follower"])
+@pytest.mark.parametrize(("stalls", "state"), [((700,), "unknown"), ((700, 700), "degraded")])
+def test_a_host_names_its_disk_only_from_the_second_blocked_write(capture, at, packets, stalls, state):
+    line = run("health", capture(host(at, process=RUNNING._replace(slow_appends_ms=stalls)), packets)).out
+    assert (line.startswith(state), "disk" in line, "no fault" in line) == (True, state == "degraded", False)
+
+
 def test_a_stand_by_that_has_just_returned_leaves_the_cluster_healthy(capture):
     assert run("health", capture(host(1, ("voter", "standby", "voter")), _restarted(5), seconds=5)).code == 0
 

@@ -56,6 +56,11 @@ class HostView(NamedTuple):
         return self.facts.process is not None and self.facts.process.is_paused
 
     @property
+    def slow_appends_ms(self) -> tuple[int, ...]:
+        """The recent stalls of the local server's writes to its log."""
+        return () if self.facts.process is None else self.facts.process.slow_appends_ms
+
+    @property
     def is_listening(self) -> bool:
         """Whether the local server listens on its address. If it listens elsewhere, a probe rules out a proxy."""
         process = self.facts.process

@@ -144,12 +144,23 @@ def _acknowledged(facts: ClusterFacts) -> Iterator[Backlog]:
 def from_responses(pairs: Iterable[tuple[ServerName, ServerName, Sequence[Lag]]], end: Place) -> Iterator[Backlog]:
     """Yield the backlogs for which measured lag is the only evidence; `pairs` are (leader, follower)."""
     for leader, follower, lags in pairs:
-        behind = list(takewhile(lambda lag: lag.entries >= _BEYOND_PIPELINE, reversed(lags)))[::-1]
-        if not behind or end.time_ns - behind[-1].place.time_ns > thresholds.RETRY_NS:
-            continue
-        first, last = behind[0], behind[-1]
-        if last.place.time_ns - first.place.time_ns >= _LONG_BEHIND_NS:
+        behind = _still_behind(lags, end)
+        if behind and behind[-1].place.time_ns - behind[0].place.time_ns >= _LONG_BEHIND_NS:
+            first, last = behind[0], behind[-1]
             yield Backlog(follower, leader, "entries", first.place, last.entries, _trend(behind), last.bytes)
+
+
+def unproven_lag_seconds(lags: Sequence[Lag], end: Place) -> float | None:
+    """Return how long a follower has been seen to be behind, if that is notable, but too short for a backlog."""
+    behind = _still_behind(lags, end)
+    span_ns = behind[-1].place.time_ns - behind[0].place.time_ns if behind else 0
+    return span_ns / SECOND_NS if thresholds.JUST_NOW_NS <= span_ns < _LONG_BEHIND_NS else None
+
+
+def _still_behind(lags: Sequence[Lag], end: Place) -> list[Lag]:
+    """Return the latest samples, as far as they are recent and exceed the entries that are normally in flight."""
+    behind = list(takewhile(lambda lag: lag.entries >= _BEYOND_PIPELINE, reversed(lags)))[::-1]
+    return behind if behind and end.time_ns - behind[-1].place.time_ns <= thresholds.RETRY_NS else []
 
 
 def worked_off_backlog(facts: ClusterFacts, pair: ReplicationFact) -> bool:

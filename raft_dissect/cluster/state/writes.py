@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import SlowStores, WriteDoubt
+from raft_dissect.cluster.replication.facts import lags_without_requests
+from raft_dissect.cluster.state.backlogs import unproven_lag_seconds
 from raft_dissect.cluster.state.hosts import is_sending, voters_of
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
 from raft_dissect.observed.client_activity import EXECUTING, LONG_NS
@@ -50,7 +53,16 @@ def with_writes(facts: ClusterFacts, evidence: Evidence, progresses: Sequence[Pr
             pair = progress.leader.resolved.name, progress.follower.resolved.name
             stores += _slow_stores(*pair, progress.slow.runs, _round_trip(*pair, facts, evidence))
     facts = facts._replace(last_commit=commit, last_write=write, client_latencies=latencies, slow_stores=tuple(stores))
-    return facts._replace(write_doubt=next(_doubts(facts, evidence), None))
+    return facts._replace(write_doubt=next(chain(_doubts(facts, evidence), _lags(facts, evidence, progresses)), None))
+
+
+def _lags(facts: ClusterFacts, evidence: Evidence, progresses: Sequence[Progress]) -> Iterator[WriteDoubt]:
+    """Yield the responding followers that may have a backlog, which a few more seconds would show."""
+    pairs = [(pair.leader, pair.follower, pair.lag) for pair in facts.replication if pair.behind and pair.responded]
+    for leader, follower, lags in (*pairs, *lags_without_requests(progresses, evidence.end)):
+        is_current = facts.current_leader is not None and facts.current_leader.leader == leader
+        if is_current and is_sending(facts, follower) and (seconds := unproven_lag_seconds(lags, evidence.end)):
+            yield WriteDoubt("behind", seconds, follower)
 
 
 def with_estimated_writes(facts: ClusterFacts, evidence: Evidence, links: Iterable[EncryptedLink]) -> ClusterFacts:
@@ -97,6 +109,8 @@ def _of_follower(facts: ClusterFacts, evidence: Evidence, name: ServerName | Non
 
 
 def _of_host(facts: ClusterFacts, evidence: Evidence, view: HostView, leader: ServerName) -> WriteDoubt | None:
+    if view.slow_appends_ms:
+        return WriteDoubt("slow", view.slow_appends_ms[-1] / 1000, None if view.server == leader else view.server)
     idle_seconds = view.facts.log_idle_seconds
     if idle_seconds is not None:  # LXD or Incus
         is_replica = view.server is not None and is_sending(facts, view.server) and not view.is_spare
