@@ -48,6 +48,7 @@ class _Periods:
         observers = _observers(facts)
         self._blinding = [a for a in facts.absences if a.server in observers or a.evidence == "isolated"]
         """The absences during which the observer may have been at fault."""
+        self._misaddressed = [found for found in facts.rebindings if facts.vantage in found.servers]
 
     def judge(self, gap: Leaderless, doubt: LeaderUnknownCause | None) -> Leaderless | LeaderUnknownCause:
         """Return the period if it was leaderless, and otherwise the reason why that is unknown."""
@@ -88,6 +89,7 @@ class _Periods:
             absence.overlaps(gap.first, gap.last) and (absence.server != exempt or absence.evidence == "isolated")
             for absence in self._blinding
         )
+        is_blind |= any(found.first <= gap.last and gap.first <= found.last for found in self._misaddressed)
         return not is_blind or _others_kept_campaigning(facts, gap)
 
     def _verdict(self, gap: Leaderless) -> bool | None:
@@ -121,6 +123,7 @@ def _since_sole_voter_stopped(facts: ClusterFacts, gap: Leaderless) -> Leaderles
 def _others_kept_campaigning(facts: ClusterFacts, gap: Leaderless) -> bool:
     """Whether a healthy server requested votes in round after round, up to the end of the period."""
     missing = {absence.server for absence in facts.absences if absence.overlaps(gap.first, gap.last)}
+    missing |= {name for found in facts.rebindings if facts.vantage in found.servers for name in found.servers}
     rounds: dict[ServerName, list[int]] = {}
     for election in between(facts.elections, gap.first, gap.last):
         if election.candidate not in missing and election.candidate != facts.vantage:
