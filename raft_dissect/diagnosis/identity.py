@@ -39,14 +39,14 @@ def two_hosts(facts: ClusterFacts) -> Iterator[Finding]:
 
 def moved(facts: ClusterFacts) -> Iterator[Finding]:
     """Report servers that have moved while other members still try their old address."""
-    shown = {move.server for move in facts.rebindings if move.basis == "raft"}
-    for move in facts.rebindings:
-        if move.lost is None or not move.is_proven:
-            continue
-        if move.basis == "raft" and (found := facts.server(move.successor or move.server)):
-            yield _sends_from_elsewhere(facts, found, move.lost)
-        elif move.server not in shown:
-            yield _keeps_its_mac(move, move.lost)
+    proven = (move for move in facts.rebindings if move.is_proven)
+    # A handshake identifies the server, and a MAC address its host. Vote requests alone are the weakest evidence.
+    by_strength = sorted(proven, key=lambda move: 1 if move.basis != "raft" else 2 * (move.successor == move.server))
+    for move, lost in {move.server: (move, move.lost) for move in by_strength if move.lost}.values():
+        if move.basis != "raft":
+            yield _keeps_its_mac(move, lost)
+        elif found := facts.server(move.successor or move.server):
+            yield _sends_from_elsewhere(facts, found, lost)
 
 
 def _sends_from_elsewhere(facts: ClusterFacts, found: ServerFact, lost: Unreached) -> Finding:

@@ -279,16 +279,17 @@ class Evidence:
         """Return the last time at which a server sent a TLS record that may hold a log entry; 0 if it never did."""
         return max(self._observations.clients.large_ns.get(host, 0) for host in self.hosts(name))
 
+    def is_stray(self, name: ServerName) -> bool:
+        """Whether a server sends from an address that no member connects to or lists, as after a move or behind NAT."""
+        links = self.links(name)
+        if not links or any(link.receiver == name for link in links):
+            return False
+        return all(listener != name for _, listener, _ in self.contacts) and not self.is_listed(name)
+
     def unattributed(self, name: ServerName) -> list[RaftLink]:
-        """Return the busy Raft links to a server from senders that no peer connects to, as happens behind NAT."""
-        return [
-            link
-            for link in self.links(name)
-            if link.receiver == name
-            and all(other.receiver != link.sender for other in self.links(link.sender))
-            and not self.routes(link.sender, name)
-            and self.raft_from(link.sender, name).sustained_from(self.since_ns, PAUSE_NS)
-        ]
+        """Return the busy Raft links from stray senders to a server."""
+        links = (link for link in self.links(name) if link.receiver == name and self.is_stray(link.sender))
+        return [link for link in links if self.raft_from(link.sender, name).sustained_from(self.since_ns, PAUSE_NS)]
 
     def round_trips(self, sender: ServerName, receiver: ServerName) -> Spread | None:
         """Return the TCP round-trip times in seconds of the Raft connections from one server to another."""

@@ -268,7 +268,7 @@ class Servers:
     def _identified(self, id_: int, host: str, address: str) -> Server:
         """Return the server with an id, and merge into it any server that was known only by its host or address."""
         server = self._by_id.get(id_)
-        for name in (host, address):
+        for name in (host, address, str(self.directory.listener(address))):
             unknown = self._unknown.pop(name, None)
             if unknown is None:
                 continue

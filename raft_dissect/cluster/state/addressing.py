@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import Rebinding
 from raft_dissect.cluster.servers.directory import hosts_of
-from raft_dissect.cluster.state.moves import moves, possible_moves
+from raft_dissect.cluster.state.moves import moves
 from raft_dissect.util.addresses import is_literal, split
 
 if TYPE_CHECKING:
@@ -38,14 +38,12 @@ def rebindings(facts: ClusterFacts, evidence: Evidence) -> tuple[Rebinding, ...]
     for name in dict.fromkeys((*(server.name for server in facts.servers), *ends)):
         for host in sorted(filter(is_literal, evidence.hosts(name))):
             address = _Address(name, host, facts, evidence)
-            found += [address.taken(), address.abandoned()]
-    for server, lost in moves(facts):
-        address = _Address(lost.receiver, split(lost.address)[0], facts, evidence)
-        found.append(address.moved(server.name, lost))
-    left = {rebinding.host for rebinding in found if rebinding is not None and not rebinding.is_over}
-    for lost in possible_moves(facts):
-        if (host := split(lost.address)[0]) not in left:
-            found.append(_Address(lost.receiver, host, facts, evidence).doubted(lost))
+            found += [address.taken(), address.abandoned() or address.replaced()]
+    for server, lost, is_proven in sorted(moves(facts, evidence), key=lambda move: not move.is_proven):
+        host = split(lost.address)[0]
+        if is_proven or not any(other and other.host == host and not other.is_over for other in found):
+            address = _Address(lost.receiver, host, facts, evidence)
+            found.append(address.moved(server, lost) if is_proven else address.doubted(lost))
     return tuple(filter(None, found))
 
 
@@ -207,6 +205,20 @@ class _Address:
             claims=(max((*evidence.claims(new), *evidence.source_claims(new))).place,),
         )
 
+    def replaced(self) -> Rebinding | None:
+        """Return the period since a traced process began to connect from another address in the same subnet.
+
+        This precedes any failure: a process can still write to the sockets of a removed address.
+        """
+        evidence = self._evidence
+        own = evidence.hosts(self._name) if any(name == self._name for name, _ in evidence.lifecycle) else ()
+        for host in sorted(host for host in own if host != self._host and _subnet(host) == _subnet(self._host)):
+            first = evidence.opened_from(host, "held").first_from(0)
+            was_used = first and evidence.opened_from(self._host, "sent").last_until(first.time_ns)
+            if first and was_used and not self._has_coexisted(host, evidence.end):
+                return self._period(first, self._working_from(first.time_ns))._replace(new_host=host)
+        return None
+
     def _confirmed_ns(self, until_ns: int) -> int:
         """Return the last time up to `until_ns` at which some host evidently had the address; 0 if none did."""
         evidence, host = self._evidence, self._host
@@ -322,4 +334,4 @@ def _is_orphan(name: ServerName, evidence: Evidence) -> bool:
     sent, timing = evidence.raft_from(name), evidence.timing
     since_ns = evidence.end.time_ns - 2 * timing.campaign_ns
     is_candidate = sent.first_from(since_ns) and not sent.sustained_from(since_ns, timing.following_ns)
-    return bool(is_candidate) and not evidence.routes(name) and not evidence.is_listed(name)
+    return bool(is_candidate) and evidence.is_stray(name)

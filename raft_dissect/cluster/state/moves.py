@@ -1,8 +1,12 @@
-"""Detect servers that have moved while the other members still try their old address."""
+"""Detect servers that have moved while the other members still try their old address.
+
+A moved server gets no heartbeats, so it keeps requesting votes from its new address. The leader still tries the
+configured address, and the responses to the requests go to the address that the server advertises.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.thresholds import JUST_NOW_NS
 from raft_dissect.util.addresses import is_place, split
@@ -11,44 +15,46 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName, Unreached
+    from raft_dissect.cluster.network.evidence import Evidence
 
 _NOT_THERE = ("refused", "unresolved", "unreachable")
 """Kinds of failure that prove that no server is at an address. All other kinds could be caused by a firewall."""
+_THERE = ("rejected", "untaken")
+"""Kinds of failure that show a firewall or a hung process at an address."""
 
 
-def moves(facts: ClusterFacts) -> Iterator[tuple[ServerFact, Unreached]]:
-    """Yield each server that has moved, with the latest failed attempts at its old address."""
-    found: dict[ServerName, tuple[ServerFact, Unreached]] = {}
-    for lost in _sought(facts):
-        server = next((server for server in facts.servers if _is_the_moved_server(facts, server, lost)), None)
-        if server is not None and server.name not in found:
-            found[server.name] = server, lost
-            yield server, lost
-    for lost in reversed(facts.unreached):
-        for server in facts.servers if lost.kind in _NOT_THERE and lost.times > 1 else ():
-            if server.name not in found and server.name != lost.sender and _campaigns_elsewhere(facts, server, lost):
-                found[server.name] = server, lost
-                yield server, lost
+class Move(NamedTuple):
+    """Failed attempts that are probably meant for a server that runs elsewhere."""
+
+    server: ServerName
+    lost: Unreached
+    is_proven: bool
 
 
-def possible_moves(facts: ClusterFacts) -> Iterator[Unreached]:
-    """Yield the refused connections that may be meant for a running server on another host.
-
-    Raft responds to a vote request at the candidate's configured address, wherever the request came from. This proves
-    no move: the candidate may have two addresses, or the refused connections may be for another member.
-    """
-    for lost in (failure for failure in facts.unreached if failure.kind == "refused" and failure.times > 1):
-        during = range(lost.place.time_ns - JUST_NOW_NS, lost.last.time_ns)
-        senders = {path.sender for path in facts.paths if path.receiver == lost.sender}
-        suspects = {
-            server.name
-            for server in facts.servers
-            if server.name in senders
-            and server.host not in (None, split(lost.address)[0])
-            and (server.name == lost.receiver or not (facts.last_seen(lost.receiver) or _is_addressed(facts, server)))
-        }
-        if suspects and any(asked.candidate in suspects and asked.place.time_ns in during for asked in facts.elections):
-            yield lost
+def moves(facts: ClusterFacts, evidence: Evidence) -> Iterator[Move]:
+    """Yield the latest proof for each server that has moved, and all refusals that may be due to a move."""
+    leaders = {leadership.leader for leadership in facts.leaders}
+    occupied = {failure.address for failure in facts.unreached if failure.kind in _THERE}
+    repeated = [lost for lost in reversed(facts.unreached) if lost.times > 1]
+    repeated.sort(key=lambda lost: not (lost.elsewhere or lost.sender in leaders))
+    for server in facts.servers if repeated else ():
+        for lost in repeated:
+            if lost.receiver == server.name and lost.elsewhere:
+                is_proven = all(duplicate.server != server.name for duplicate in facts.two_hosts)
+            elif lost.receiver == server.name and _is_elsewhere(server, lost):
+                is_proven = lost.kind in _NOT_THERE and is_tried(server.addresses[-1], lost) and not server.restarts
+            elif server.name not in leaders and _may_succeed(server, lost, lost.sender in leaders, facts, evidence):
+                # A member that is down refuses too, and the candidate may just have a second address.
+                is_vacant = lost.kind in _NOT_THERE and lost.kind != "refused"
+                is_proven = is_vacant or (lost.sender in leaders and lost.address not in occupied)
+            else:
+                continue
+            if is_proven and (lost.elsewhere or _campaigns(server, lost, JUST_NOW_NS, facts)):
+                yield Move(server.name, lost, is_proven=True)
+                break
+            has_asked = evidence.raft_from(server.name, lost.sender).first_from(0) is not None
+            if lost.kind == "refused" and has_asked and _campaigns(server, lost, -JUST_NOW_NS, facts):
+                yield Move(server.name, lost, is_proven=False)
 
 
 def reachable_addresses(server: ServerFact) -> list[str]:
@@ -61,59 +67,29 @@ def is_tried(address: str, lost: Unreached) -> bool:
     return lost.address in (address, split(address)[0])
 
 
-def _is_addressed(facts: ClusterFacts, server: ServerFact) -> bool:
-    """Whether a member sends to a server or tries to, which shows that the cluster knows its address."""
-    is_reached = any(path.receiver == server.name for path in facts.paths)
-    return is_reached or any(failure.receiver == server.name for failure in facts.unreached)
+def _is_elsewhere(server: ServerFact, lost: Unreached) -> bool:
+    return bool(server.addresses) and server.host not in (None, split(lost.address)[0])
 
 
-def _sought(facts: ClusterFacts) -> Iterator[Unreached]:
-    """Return the latest failure for each address that a leader cannot reach, or that a server is known to have left."""
-    leaders = {leadership.leader for leadership in facts.leaders}
-    there = ("rejected", "untaken")  # the server has not moved: it is behind a firewall, or hung
-    seen = {failure.address for failure in facts.unreached if failure.kind in there}
-    for failure in reversed(facts.unreached):
-        if (failure.elsewhere or failure.sender in leaders) and failure.address not in seen and failure.times > 1:
-            seen.add(failure.address)
-            yield failure
+def _may_succeed(server: ServerFact, lost: Unreached, by_leader: bool, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether a sender may be the unreachable server under another name: it appeared after that one fell silent."""
+    name, first, silent_since = server.name, server.first_seen, facts.last_seen(lost.receiver)
+    if name in (lost.sender, lost.receiver) or first is None or first > lost.last:
+        return False
+    if silent_since is not None:
+        return isinstance(lost.receiver, str) and silent_since < first and evidence.is_stray(name)
+    if by_leader and server.id is not None:  # it gets responses if it advertises its new address, but no entries
+        is_served = any(pair.follower == name for pair in facts.replication)
+        return not is_served and all(failure.receiver != name for failure in facts.unreached)
+    return evidence.is_stray(name)
 
 
-def _campaigns_elsewhere(facts: ClusterFacts, server: ServerFact, lost: Unreached) -> bool:
-    """Whether a server requests votes from a new host while its configured address is unreachable.
+def _campaigns(server: ServerFact, lost: Unreached, delay_ns: int, facts: ClusterFacts) -> bool:
+    """Whether a server requested votes during the failed attempts, at least `delay_ns` after the first one.
 
-    Without handshakes, such a server looks like a new sender that appeared after the unreachable server fell silent,
-    and that no server connects to.
+    TLS hides the message types, but a server that gets no requests has nothing else to send.
     """
-    if server.host in (None, split(lost.address)[0]) or server.first_seen is None or server.restarts:
-        return False
     if facts.estimated:
-        silent_since = facts.last_seen(lost.receiver)
-        is_successor = silent_since is None or silent_since < server.first_seen
-        leads = any(leadership.leader == server.name for leadership in facts.leaders)
-        return not server.addresses and is_successor and not leads and server.first_seen <= lost.last
-    during = range(lost.place.time_ns + JUST_NOW_NS, lost.last.time_ns)
-    asks = (election.place.time_ns for election in facts.elections if election.candidate == server.name)
-    is_its_address = any(is_tried(address, lost) for address in server.addresses[-1:])
-    is_untried = lost.kind == "unresolved" and not _is_addressed(facts, server)
-    return (is_its_address or (is_untried and facts.server(lost.receiver) is None)) and any(
-        time_ns in during for time_ns in asks
-    )
-
-
-def _is_the_moved_server(facts: ClusterFacts, server: ServerFact, lost: Unreached) -> bool:
-    """Whether a sender is the unreachable server: it requests votes, and no leader replicates to it."""
-    addresses = reachable_addresses(server)
-    if server.first_seen is None or server.first_seen > lost.last or addresses in ([], [lost.address]):
-        return False
-    if server.name == lost.receiver:
-        is_duplicate = any(duplicate.server == server.name for duplicate in facts.two_hosts)
-        return lost.elsewhere and addresses[-1] != lost.address and not is_duplicate
-    if not any(election.candidate == server.name for election in facts.elections):
-        return False
-    is_served = any(pair.follower == server.name for pair in facts.replication)
-    is_sought = any(failure.receiver == server.name for failure in facts.unreached)
-    is_leader = any(leadership.leader == server.name for leadership in facts.leaders)
-    silent_since = facts.last_seen(lost.receiver)
-    is_stranger = isinstance(lost.receiver, str) and all(path.receiver != server.name for path in facts.paths)
-    is_successor = silent_since is None or (is_stranger and silent_since < server.first_seen)
-    return is_successor and not (is_served or is_sought or is_leader)
+        return True
+    during = range(lost.place.time_ns + delay_ns, lost.last.time_ns)
+    return any(asked.candidate == server.name and asked.place.time_ns in during for asked in facts.elections)
