@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from measure import Measure
     from readers import Ours
 
-TSHARK = "tshark"
+TSHARK, REPORT = "tshark", "report"
 _PATIENCE = 300
 """CPU seconds after which a command is stopped."""
 
@@ -35,9 +35,9 @@ class Goal(NamedTuple):
     capture: str
     commands: tuple[str, ...]
     versus: str
-    """`TSHARK` on the same capture, or another capture that is read with the same command."""
+    """`TSHARK` or `REPORT` on the same capture, or another capture that is read with the same command."""
     ratio: float | None
-    """The least speedup over tshark, or the greatest slowdown against another capture; None only measures."""
+    """The least speedup over tshark, or the greatest slowdown against anything else; None only measures."""
     scale: float = 3
 
 
@@ -45,7 +45,8 @@ GOALS = (
     Goal("tls-days", ("report", "health", "events"), "days", 3),
     Goal("tls-days", ("report", "health", "events"), "days", 3, scale=90),
     Goal("tls-appends", ("report", "events"), "appends", None),
-    Goal("tls-clients", ("report", "events"), TSHARK, None),
+    Goal("tls-clients", ("report", "events"), TSHARK, 1),
+    *(Goal(name, ("events",), REPORT, 1.3) for name in ("days", "tls-days")),
     Goal("vxlan-days", ("report",), "days", 2),
     Goal("any-days", ("report",), "days", None),
     Goal("process-days", ("report",), "days", None),
@@ -68,8 +69,9 @@ class _Bench:
         tshark = self._run(TSHARK, goal.capture, goal.scale) if goal.versus == TSHARK else None
         rows = []
         for command in goal.commands:
+            compared = (REPORT, goal.capture) if goal.versus == REPORT else (command, goal.versus)
             runs = [
-                (self._run(command, goal.capture, goal.scale), tshark or self._run(command, goal.versus, goal.scale))
+                (self._run(command, goal.capture, goal.scale), tshark or self._run(*compared, goal.scale))
                 for _ in range(self._rounds)
             ]
             ours, other = (min(side, key=lambda run: run.cpu) for side in zip(*runs, strict=True))
