@@ -17,7 +17,7 @@ from raft_dissect.cluster.network.evidence import Evidence
 from raft_dissect.cluster.network.paths import Paths
 from raft_dissect.cluster.network.reach import Reachability
 from raft_dissect.cluster.network.traffic import Flow, Flows
-from raft_dissect.cluster.network.unread import UnreadStreams, mark_unread
+from raft_dissect.cluster.network.unread import Unread, UnreadStreams, mark_unread
 from raft_dissect.cluster.replication.facts import (
     catch_ups,
     lags_without_requests,
@@ -251,54 +251,39 @@ class Analysis:
 
         If `counted` is false, the statistics are omitted: traffic, replication and round-trip times. With `since_ns`,
         the history is limited to the facts since that time and the last few before it. If `concludes` is false,
-        only the trackers' facts are returned, without absences and link faults.
+        only the trackers' facts are returned, without timeouts, leaderless periods, absences and link faults.
         """
         self._steady.flush()
         if not self.flows:
             return None
-        end = Place(end_ns, 0)
+        end, directory = Place(end_ns, 0), self.servers.directory
         awaited_ns = None if since_ns is None else since_ns - _AWAITED_NS
         leader_terms = self.leaders.leader_terms(since_ns)
-        timeout = self._timeout()
         unseen = self.leaders.unseen(self.replication.unrequested(since_ns))
         leaderships = self.leaders.leaderships(leader_terms, unseen, end, since_ns)
         paths = self.paths.facts(end, since_ns, timed=counted)
         elections = self.elections.elections(end, self.paths, since_ns)
-        traffic = self.flows.traffic(counted=counted)
+        traffic = self.flows.traffic(counted=True) if counted else ()
         progresses = self.replication.progresses()
-        rejections = self._rejections(since_ns)
-        servers = self.servers.facts(since_ns)
-        configurations = self.membership.history.facts(since_ns)
-        changed_ns = None if since_ns is None else self._changed_ns(end_ns)
-        directory = self.servers.directory
         tried = partial(directory.tried, self.paths.observations)
         unreached = directory.dated(self.reach.facts(tried))
         unproven = [failure for failure in unreached if failure.kind in _NO_ANSWER] if self.paths.are_one_way else []
-        is_led = bool(leaderships) and leaderships[-1].ended_by == "capture_end"
         unread = [*self.unread.facts(end_ns)]
-        pause_ns = timing(SLOWEST).pause_ns if timeout.at_most is None else 0
-        visibility = Visibility(
-            servers, traffic, elections, unseen, paths, timeout.seconds, leaderships, unread, pause_ns
-        )
-        until = None if is_led else end
-        gaps = self._leaderless.facts(
-            leader_terms, elections, until, visibility.cause, visibility.depends, changed_ns, unreached
-        )
         facts = ClusterFacts(
-            servers,
-            leaderships,
-            tuple([gap for gap, cause in gaps if cause is None]),
-            elections,
-            self.terms.changes(since_ns),
-            rejections,
-            self.replication.snapshots(end, awaited_ns),
-            self.transfers.transfers(elections, leaderships, end, awaited_ns),
-            configurations,
-            traffic if counted else (),
-            replicated(progresses, end, _shortest_round_trips(paths)) if counted else (),
-            mark_unread(catch_ups(progresses, since_ns), unread),
-            truncations(progresses, since_ns),
-            self.replication.silences.facts(self.servers.identified),
+            servers=self.servers.facts(since_ns),
+            leaders=leaderships,
+            leaderless=(),
+            elections=elections,
+            term_changes=self.terms.changes(since_ns),
+            rejections=self._rejections(since_ns),
+            snapshots=self.replication.snapshots(end, awaited_ns),
+            transfers=self.transfers.transfers(elections, leaderships, end, awaited_ns),
+            configurations=self.membership.history.facts(since_ns),
+            traffic=traffic,
+            replication=replicated(progresses, end, _shortest_round_trips(paths)) if counted else (),
+            catch_ups=mark_unread(catch_ups(progresses, since_ns), unread),
+            truncations=truncations(progresses, since_ns),
+            silences=self.replication.silences.facts(self.servers.identified),
             paths=paths,
             unreached=tuple([failure for failure in unreached if failure not in unproven]) if unproven else unreached,
             unresolved=self.reach.unresolved(tried),
@@ -306,19 +291,43 @@ class Analysis:
             end=end,
             incompatible=incompatibilities(self.servers.all(), traffic) if counted else (),
             unseen_leaders=unseen,
-            leader_unknown=tuple(LeaderUnknown(*gap[:2], cause) for gap, cause in gaps if cause is not None),
-            election_timeout_seconds=timeout.seconds,
-            election_timeout_bounds=(timeout.at_least, timeout.at_most),
             backlogs=tuple(from_responses(lags_without_requests(progresses, end), end)) if counted else (),
             two_hosts=tuple(directory.duplicates()) if counted else (),
             address_changes=self.membership.history.address_changes(),
         )
         if not concludes:
+            self._leaderless.forget()  # its cache is valid only if it sees every poll
             return facts
+        timeout = self._timeout()
+        visibility = self._visibility(facts, timeout, unread)
+        until = None if leaderships and leaderships[-1].ended_by == "capture_end" else end
+        changed_ns = None if since_ns is None else self._changed_ns(end_ns)
+        gaps = self._leaderless.facts(
+            leader_terms, elections, until, visibility.cause, visibility.depends, changed_ns, unreached
+        )
+        facts = facts._replace(
+            leaderless=tuple([gap for gap, cause in gaps if cause is None]),
+            leader_unknown=tuple(LeaderUnknown(*gap[:2], cause) for gap, cause in gaps if cause is not None),
+            election_timeout_seconds=timeout.seconds,
+            election_timeout_bounds=(timeout.at_least, timeout.at_most),
+        )
         evidence = self._evidence(end_ns, facts.timing)
         if counted:
             facts = with_writes(facts, evidence, progresses)
         return concluded(facts, evidence, [gap for gap, _ in gaps], since_ns)
+
+    def _visibility(self, facts: ClusterFacts, timeout: ElectionTimeout, unread: Sequence[Unread]) -> Visibility:
+        return Visibility(
+            servers=facts.servers,
+            traffic=facts.traffic or self.flows.traffic(counted=False),
+            elections=facts.elections,
+            unseen=facts.unseen_leaders,
+            paths=facts.paths,
+            election_timeout=timeout.seconds,
+            leaderships=facts.leaders,
+            unread=unread,
+            pause_ns=timing(SLOWEST).pause_ns if timeout.at_most is None else 0,
+        )
 
     def evidence(self, end_ns: int) -> Evidence:
         """Return the observations of this cluster up to the given time, in nanoseconds since the epoch."""

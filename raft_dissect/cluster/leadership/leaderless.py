@@ -90,7 +90,7 @@ class LeaderlessTimes(Generic[J]):
                 ]
             )
         if changed_ns is None or depends != self._depends:
-            self._forget()
+            self.forget()
         else:
             self._settle(seen, changed_ns)
         found, before = self._found, self._before
@@ -106,10 +106,11 @@ class LeaderlessTimes(Generic[J]):
             before.append(gap.leader_term)
         self._depends = depends
         if changed_ns is None:
-            self._forget()
+            self.forget()
         return list(found)
 
-    def _forget(self) -> None:
+    def forget(self) -> None:
+        """Drop the cached periods."""
         self._found, self._before = [], []
 
     def _settle(self, begin: Place, changed_ns: int) -> None:
