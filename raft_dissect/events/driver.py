@@ -37,14 +37,20 @@ class WatchDriver:
         self._folding = folding
         self._next_ns = 0
         """The time of the next tick; 0 before the first packet."""
+        self._idle_until_ns = 0
+        """No poll is needed before this time, unless a packet arrives or a timer expires."""
 
     def take(self, batch: MessageBatch, tick_ns: int | None) -> Iterator[Poll]:
         """Consume a batch, and yield the polls up to its end."""
         if tick_ns is None:
             yield from self._take_ticks(batch)
-        else:
+        elif tick_ns >= self._idle_until_ns or batch.rows or batch.others or self._arriving():
             yield from self._take_tick(batch, tick_ns)
-        self._dissection.skip_idle_ticks(0 if self._arriving() else self._due())
+        else:
+            self._next_ns = tick_ns + TICK_NS
+            return
+        self._idle_until_ns = 0 if self._arriving() else self._due()
+        self._dissection.skip_idle_ticks(self._idle_until_ns)
         self._dissection.limit_read_ahead(self._watch.read_ahead_ns())
 
     def _take_tick(self, batch: MessageBatch, tick_ns: int) -> Iterator[Poll]:

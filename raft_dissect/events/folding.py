@@ -128,10 +128,11 @@ class Folding:
 
     def due_ns(self) -> int:
         """Return the time at which `advance_to` will next yield something, unless another event arrives first."""
-        due = [loss.event.place.time_ns + LASTING_NS for loss in self._losses.values() if not loss.is_shown]
-        if self._counted is not None:
-            due.append(self._counted.time_ns)
-        return min(due, default=NEVER_NS)
+        due_ns = NEVER_NS if self._counted is None else self._counted.time_ns
+        for loss in self._losses.values():
+            if not loss.is_shown:
+                due_ns = min(due_ns, loss.event.place.time_ns + LASTING_NS)
+        return due_ns
 
     def advance_to(self, now_ns: int, *, is_over: bool = False) -> Iterator[ClusterEvent | Repetitions]:
         """Advance the clock, and yield the lasting losses and summaries that are due. `is_over` flushes everything."""

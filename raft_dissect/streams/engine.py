@@ -443,8 +443,8 @@ class Engine:
         if flags & RST and connection.reset is None:
             connection.reset = place
             self._wait_for(connection, None)
-        for either in connection.directions:
-            self._after(either, place)
+        self._after(connection.there, place)
+        self._after(connection.back, place)
         connection.update_fast_mode()
 
     def _await_answer(self, connection: Connection) -> None:
@@ -655,7 +655,8 @@ class Engine:
         """Return the shared state of a direction's sender."""
         if len(self._hosts) > 2 * MAX_CONNECTIONS:
             self._hosts = {host_of(key): known.host for key, known in self._directions.items()}
-        return self._hosts.setdefault(host_of(direction.key), Host())
+        address = host_of(direction.key)
+        return self._hosts.get(address) or self._hosts.setdefault(address, Host())
 
     def _last_seen_ns(self, address: bytes) -> int | None:
         """Return the time of a host's last segment, in nanoseconds since the epoch."""

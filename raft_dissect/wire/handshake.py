@@ -67,6 +67,7 @@ class BrokenHandshake(NamedTuple):
 
 _MORE = Opening("more")
 _UNKNOWN = Opening("unknown")
+_TLS = Opening("tls")
 _PROTOCOLS = (table.DQLITE_PROTOCOL, table.DQLITE_PROTOCOL_LEGACY)
 _HTTP_METHODS = (b"GET ", b"POST ", b"PUT ", b"HEAD ", b"OPTIONS ", b"CONNECT ", b"DELETE ", b"PATCH ")
 
@@ -106,7 +107,7 @@ def _recognise_short(data: bytes) -> Opening:
 
 def _recognise_other(data: bytes) -> Opening:
     if data[0] == 0x16 and data[1] == 3 and data[2] <= 4:
-        return Opening("tls")
+        return _TLS
     if data.startswith(b"HTTP/1."):
         return _http_head("upgrade", data)
     if data.startswith(_HTTP_METHODS):
@@ -180,22 +181,26 @@ def _with_address(data: bytes, cut: Handshake, start: int, missing: int) -> Open
     length = cut.length - start
     if not 8 <= length <= _MAX_ADDRESS or length % 8:
         return _UNKNOWN
-    address, nul, padding = data[start : cut.length].partition(b"\0")
+    field = bytes(data[start : cut.length])
+    return _recognise_address(cut, field, length, len(field) + missing < length)
+
+
+@lru_cache(maxsize=1024)
+def _recognise_address(cut: Handshake, field: bytes, length: int, is_coming: bool) -> Opening:
+    """Check the captured part of an address field of `length` bytes. With `is_coming`, its rest may still arrive.
+
+    A server sends the same handshake on every connection, so the cache also lets them share one object.
+    """
+    address, nul, padding = field.partition(b"\0")
     if (nul and not address) or min(address, default=32) < 32 or 127 in address:
         return _UNKNOWN
-    if len(data) < cut.length:
-        return Opening("handshake", cut, cut.length) if len(data) + missing >= cut.length else _MORE
+    if len(field) < length:
+        return _MORE if is_coming else Opening("handshake", cut, cut.length)
     text = text_of(address)
     if not nul or length - len(address) > 8 or text.encode() != address:
         return _UNKNOWN
     stale = padding if any(padding) else b""
-    return Opening("handshake", _shared(cut._replace(address=text, stale=stale)), cut.length)
-
-
-@lru_cache(maxsize=1024)
-def _shared(handshake: Handshake) -> Handshake:
-    """Return one object for equal handshakes, because a server sends the same one to every peer."""
-    return handshake
+    return Opening("handshake", cut._replace(address=text, stale=stale), cut.length)
 
 
 def broken_handshake(data: bytes) -> BrokenHandshake | Literal["more"] | None:

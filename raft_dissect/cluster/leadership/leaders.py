@@ -239,10 +239,7 @@ def _successors(leaders: Iterable[tuple[int, Place]]) -> dict[int, Place | None]
     return found
 
 
-def _term_of(leader_term: LeaderTerm) -> int:
-    return leader_term.term
-
-
+_term_of = attrgetter("term")
 _first_of = attrgetter("first")
 
 

@@ -103,15 +103,11 @@ class _Path:
         """Sorted retransmission times, in nanoseconds since the epoch."""
         self.first: Place | None = None
 
-    @property
-    def version(self) -> object:
+    def version(self, since_ns: int | None) -> object:
         """A value that changes with the path's untimed fact; None if that fact depends on the time of the poll."""
-        events = self.events
-        return (
-            None
-            if len(events.kept) > _MIN_POLLED_EVENTS or self.first is None
-            else (self.first, events.added, len(events.kept))
-        )
+        kept = self.events.kept
+        is_busy = len(kept) > _MIN_POLLED_EVENTS and _last_of(kept[-_MIN_POLLED_EVENTS - 1]) >= (since_ns or 0)
+        return None if is_busy or self.first is None else (self.first, self.events.added, len(kept))
 
     def seen(self, place: Place) -> None:
         """Record evidence that the path exists."""
@@ -311,14 +307,17 @@ class Paths:
         def make(key: tuple[Server, Server]) -> PathFact:
             return _fact(key, merged[key], streams.get(key, []), failed.get(key, []), end, since_ns, timed)
 
-        versions = (None if key in failed or len(paths) > 1 else paths[0].version for key, paths in merged.items())
+        versions = (
+            None if key in failed or len(paths) > 1 else paths[0].version(since_ns) for key, paths in merged.items()
+        )
         return tuple(self._cache.get(list(merged), versions, make, None if timed else since_ns))
 
     def _ends(self, stream: Stream) -> tuple[Server, Server]:
         return _resolved((self._servers.sender(stream), self._servers.receiver(stream)))
 
     def _path(self, stream: Stream) -> _Path:
-        return self._paths.setdefault(self._ends(stream), _Path())
+        ends = self._ends(stream)
+        return self._paths.get(ends) or self._paths.setdefault(ends, _Path())
 
     def _between(self, sender: Server, receiver: Server) -> list[_Path]:
         pair = sender.resolved, receiver.resolved
