@@ -24,6 +24,8 @@ HEAVY = {
     "multiprocessing",
     "pyshark",
     "dataclasses",
+    "statistics",
+    "http",
     "importlib.metadata",
 }
 UNNEEDED = {

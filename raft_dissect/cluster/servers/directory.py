@@ -7,7 +7,6 @@ which an address is not known to lead to its server.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import cached_property
 from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
@@ -40,16 +39,18 @@ class Identity(NamedTuple):
     known_by: KnownBy | None = None
 
 
-@dataclass(slots=True, eq=False)
 class _Source:
     """A period in which a server connected to one peer from one host."""
 
-    host: str
-    port: int | None
-    """The listening port in its handshakes."""
-    first: Place
-    stream: Stream
-    """The latest connection."""
+    __slots__ = ("first", "host", "port", "stream")
+
+    def __init__(self, host: str, port: int | None, first: Place, stream: Stream) -> None:
+        self.host = host
+        self.port = port
+        """The listening port in its handshakes."""
+        self.first = first
+        self.stream = stream
+        """The latest connection."""
 
 
 class _Index(NamedTuple):
