@@ -111,7 +111,7 @@ class PendingRequests:
     ) -> None:
         """Add a request that awaits its result."""
         self.number += 1
-        request = Request()
+        request = Request.__new__(Request)  # compiles to a plain allocation
         request.number = self.number
         request.term = term
         request.index = index

@@ -153,7 +153,7 @@ class Appends(SteadyStream):
             if len(data) != size or message.changes:
                 return False
         end = at + size
-        if whole and not (self.fresh if data[end - 8 : end] == _NOT_STALE else self.stale):
+        if whole and not (self.fresh if data.endswith(_NOT_STALE, 0, end) else self.stale):
             return False
         self.count(batch, row, file, order)
         time_ns, frame = batch.times[row], batch.frames[row]
