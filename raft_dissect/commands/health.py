@@ -19,7 +19,13 @@ from raft_dissect.commands.capturing import (
 from raft_dissect.commands.each_options import add_each, wants_each
 from raft_dissect.commands.exits import HEALTH, complain, ignore_broken_pipe, usage
 from raft_dissect.commands.members import load_members
-from raft_dissect.commands.referral import referred_to_leader, sees_all_it_can, with_probe_hint, with_wait_hint
+from raft_dissect.commands.referral import (
+    referred_to_leader,
+    sees_all_it_can,
+    with_probe_hint,
+    with_voter_hint,
+    with_wait_hint,
+)
 
 if TYPE_CHECKING:
     import argparse
@@ -393,6 +399,8 @@ def _print(
         found = with_wait_hint(found, is_cut_short=is_cut_short and options.probe)
     if detected is not None and not options.local:
         found = referred_to_leader(report, found, detected)
+    if not options.local:
+        found = with_voter_hint(report, found)
     if not (options.probe or options.local) and not options.files:
         found = with_probe_hint(report, found)
     return _print_conditions(found, options, clock, names_in(report.all_clusters, dict(options.name)))

@@ -95,6 +95,28 @@ def with_wait_hint(conditions: tuple[Condition, ...], *, is_cut_short: bool) -> 
     return tuple(map(hinted, conditions))
 
 
+def with_voter_hint(report: Report, conditions: tuple[Condition, ...]) -> tuple[Condition, ...]:
+    """Return the conditions, and explain a state that is unknown although the inspected member has a known fault."""
+    return tuple(
+        condition._replace(next_step=joined("; ", (condition.next_step, "only a working voter sees the cluster")))
+        if facts is not None and _is_blinded(facts, condition)
+        else condition
+        for condition, facts in zip_longest(conditions, report.all_clusters)
+    )
+
+
+def _is_blinded(facts: ClusterFacts, condition: Condition) -> bool:
+    """Whether a member's own fault hides a cluster that may be working."""
+    from raft_dissect.cluster.state.hosts import has_responding_quorum  # imported lazily: start-up time
+    from raft_dissect.diagnosis.kinds import KINDS
+
+    if condition.state != "unknown" or condition.leader is not None or len(facts.hosts) != 1:
+        return False
+    (view,) = facts.hosts
+    is_faulty = any(KINDS[found.kind].is_direct and found.servers == (view.server,) for found in condition.findings)
+    return is_faulty and (not view.probes or has_responding_quorum(facts, view))
+
+
 def with_probe_hint(report: Report, conditions: tuple[Condition, ...]) -> tuple[Condition, ...]:
     """Return the conditions, and suggest `--probe` where the members are known but their state is not."""
     return tuple(

@@ -320,7 +320,9 @@ def test_a_stopped_member_doubts_the_quorum_only_if_its_own_network_works(captur
     ],
 )
 def test_a_broken_voter_degrades_a_cluster_whose_other_voters_respond(capture, facts, state):
-    assert health(capture(facts))["state"] == state
+    record = health(capture(facts))
+    assert record["state"] == state
+    assert state != "unknown" or re.search("only a working voter sees|quorum is probably lost", record["next_step"])
 
 
 def test_a_follower_gives_the_action_for_a_stand_by_that_it_cannot_reach(capture):
