@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.votes import parse_request, parse_response
 from raft_dissect.wire import table
+from raft_dissect.wire.codec import APPEND_ENTRIES_HEAD
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -18,6 +19,9 @@ if TYPE_CHECKING:
     from raft_dissect.audit.knowledge.votes import VoteRequest, VoteResponse
     from raft_dissect.cluster.facts import KnownBy
     from raft_dissect.values import Message, Place
+
+_FIRST_TYPE = APPEND_ENTRIES_HEAD.size + 8
+"""The offset of the first entry's type in an AppendEntries header."""
 
 
 class Party(Protocol):
@@ -35,6 +39,33 @@ class Party(Protocol):
 
 class Step:
     """One message from one server to another, with its context."""
+
+    __slots__ = (
+        "_runs",
+        "commit",
+        "consistent",
+        "coverage",
+        "ends",
+        "entries",
+        "fields",
+        "idle",
+        "layouts",
+        "leadership",
+        "message",
+        "place",
+        "real",
+        "receiver",
+        "sender",
+        "sent",
+        "sure",
+        "synchronous",
+        "term",
+        "type",
+        "version",
+        "vote_request",
+        "vote_response",
+        "whole",
+    )
 
     def __init__(self, message: Message, coverage: Coverage, sender: Party, receiver: Party) -> None:
         self.message = message
@@ -116,6 +147,11 @@ class Step:
                 return False
             before = entry.term
         return before <= self.term
+
+    @property
+    def entry_types(self) -> bytes:
+        """The type of each entry of an AppendEntries, read from the header without a loop."""
+        return self.message.header[_FIRST_TYPE :: table.ENTRY_LENGTH][: len(self.entries)]
 
     def entries_between(self, first: int, last: int) -> Iterable[tuple[wire.EntryHeader, int | None]]:
         """Return the message's entries from index `first` to `last`, each with the CRC-32 of its data if known."""

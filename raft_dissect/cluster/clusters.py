@@ -167,7 +167,7 @@ class Clusters(Generic[L]):
         if len(self._live) == 1:
             (cluster,) = self._live
             if cluster.whole:
-                self._keep(cluster, (event for event in batch.events(row) if _stream_of(event) is not None))
+                self._keep(cluster, filter(_has_cluster, batch.events(row)))
             feed_batch(cluster.analysis, batch, row)
             self._failures.extend(event for _, event in batch.others if _is_failure(event))
             return
@@ -389,18 +389,24 @@ class Clusters(Generic[L]):
 
     def _keep(self, cluster: _Cluster[L], events: Iterable[Event]) -> None:
         """Retain events for replay, in case the cluster is merged with another."""
+        log = cluster.log
+        if log is None or cluster.full:
+            return
         for event in events:
-            if not cluster.whole or cluster.log is None:
-                return
             size = _EVENT_BYTES
             if isinstance(event, Message):
                 size += len(event.header) + len(event.payload or b"")
-            cluster.log.append((self._events, event))
+            log.append((self._events, event))
             self._events += 1
             cluster.size += size
             self._logged += size
-            too_many = len(cluster.log) >= _MAX_EVENTS or cluster.size > _MAX_BYTES
-            cluster.full = too_many or self._logged > _MAX_ALL_BYTES
+            if len(log) >= _MAX_EVENTS or cluster.size > _MAX_BYTES or self._logged > _MAX_ALL_BYTES:
+                cluster.full = True
+                return
+
+
+def _has_cluster(event: Event) -> bool:
+    return isinstance(event, Message) or _stream_of(event) is not None
 
 
 def _stream_of(event: Event) -> Stream | None:

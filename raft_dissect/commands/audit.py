@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import sys
 from contextlib import contextmanager, nullcontext
-from functools import partial
+from functools import cached_property, partial
 from itertools import chain
 from typing import TYPE_CHECKING
 
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.audit import AuditFinding, Rule
     from raft_dissect.commands.arguments import Commands
+    from raft_dissect.report.audit.records import AuditRecords
     from raft_dissect.report.audit.trace import StateTrace
     from raft_dissect.report.audit.words import Audited, FailOn
     from raft_dissect.report.times import Clock
@@ -198,7 +199,6 @@ class _AuditPrinter:
 
     def __init__(self, options: argparse.Namespace, run: Run, printed: bool) -> None:
         """`printed` is False if another output format is written to standard output instead."""
-        from raft_dissect.report.audit.records import AuditRecords
         from raft_dissect.report.audit.text import FindingText
 
         self._json = options.json
@@ -206,8 +206,13 @@ class _AuditPrinter:
         self._full = options.full
         self._printed = printed
         self._run = run
-        self._records = AuditRecords(run.files, run.clock)
         self._text = FindingText(run.clock, run.style, run.width, len(run.files) > 1, run.names)
+
+    @cached_property
+    def _records(self) -> AuditRecords:
+        from raft_dissect.report.audit.records import AuditRecords  # imported lazily: start-up time
+
+        return AuditRecords(self._run.files, self._run.clock)
 
     def print_finding(self, finding: AuditFinding) -> None:
         if self._printed and self._json:

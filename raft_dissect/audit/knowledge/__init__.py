@@ -158,15 +158,16 @@ class Knowledge:
 
     def learn(self, step: Step) -> None:
         type_, sender, term = step.type, step.sender, step.term
-        is_vote = type_ in _VOTES
         if self.from_bootstrap is None:
             self.from_bootstrap = _is_at_bootstrap(step)
         if type_ == table.APPEND_ENTRIES:
-            self._before_coverage(step)
+            if step.commit > (step.ends or 0) and not self.log_ends.is_known(step):
+                step.commit = -1  # checked by CM-01, and otherwise not trusted
+            self.timers.message(step)
         if type_ == table.APPEND_ENTRIES_RESULT or (term is not None and term < step.coverage.highest_term):
             self.durable.message(step)
         self.connections.record(step.coverage, step)
-        if is_vote:
+        if type_ in _VOTES:
             self.votes.message(step)
         else:
             self.pairs.message(step)
@@ -175,40 +176,38 @@ class Knowledge:
         if sender is None or step.receiver is None:
             self._wait(step)
         if sender is not None and term is not None:
-            self._of_server(step, sender, term, is_vote)
+            self._of_server(step, sender, term)
 
-    def _of_server(self, step: Step, server: int, term: int, is_vote: bool) -> None:
+    def _of_server(self, step: Step, server: int, term: int) -> None:
+        type_ = step.type
         if step.real:
             self.terms.seen(server, term, step.place)
-        if not is_vote:
-            self._of_leaders(step, server, term)
-        elif step.type == table.REQUEST_VOTE:
+        if type_ == table.APPEND_ENTRIES:
+            self._append_entries(step, server, term)
+        elif type_ == table.APPEND_ENTRIES_RESULT:
+            self.leader_terms.result(step)
+        elif type_ == table.REQUEST_VOTE:
             if step.real:
                 self.terms.add_candidacy(server, term)
             if step.vote_request is not None and not step.idle:
                 self.electorate.request(step.vote_request)
-        if self.snapshots.any or step.type == table.INSTALL_SNAPSHOT:
+        elif type_ != table.REQUEST_VOTE_RESULT:
+            self.leader_terms.message(step)
+            if type_ == table.INSTALL_SNAPSHOT:
+                self.configurations.snapshot(step)
+        if self.snapshots.any or type_ == table.INSTALL_SNAPSHOT:
             self.snapshots.message(step)
 
-    def _before_coverage(self, step: Step) -> None:
-        """Process the parts of an AppendEntries that must be handled before the connection's state is updated."""
-        if not self.log_ends.is_known(step):
-            step.commit = -1  # checked by CM-01, and otherwise not trusted
-        self.timers.message(step)
-
-    def _of_leaders(self, step: Step, server: int, term: int) -> None:
-        """Process the messages that leaders send, and the responses to those messages."""
-        self.leader_terms.message(step)
-        if step.type == table.APPEND_ENTRIES:
-            if step.sent is None:
-                self._record_election(step, server, term)
-            if step.entries:
-                self.electorate.entries(step)
-                self.configurations.entries(step)
-            if step.whole:
-                self._entries(step, server, term)
-        elif step.type == table.INSTALL_SNAPSHOT:
-            self.configurations.snapshot(step)
+    def _append_entries(self, step: Step, leader: int, term: int) -> None:
+        if step.receiver is not None:
+            self.leader_terms.append(step)
+        if step.sent is None:
+            self._record_election(step, leader, term)
+        if step.entries:
+            self.electorate.entries(step)
+            self.configurations.entries(step)
+        if step.whole:
+            self._entries(step, leader, term)
 
     def _wait(self, step: Step) -> None:
         """Queue a message until its receiver is identified. A message with an unknown sender counts as lost."""
@@ -223,11 +222,12 @@ class Knowledge:
     def _record_election(self, step: Step, leader: int, term: int) -> None:
         """Learn the voters from a leader's election, unless the capture has only some delayed requests of it."""
         round_ = self.votes.round(leader, term)
-        is_timely = round_ is not None and any(
-            request.coverage.from_start or self.votes.grants(leader, request.voter or 0, term)
-            for request in round_.requests.values()
-        )
-        self.electorate.first_append(step, round_ if is_timely else None)
+        for request in () if round_ is None else round_.requests.values():
+            if request.coverage.from_start or self.votes.grants(leader, request.voter or 0, term):
+                break
+        else:
+            round_ = None
+        self.electorate.first_append(step, round_)
 
     def _learn_late(self) -> None:
         """Process queued messages whose receiver has since been identified."""
@@ -242,7 +242,7 @@ class Knowledge:
                 self._entries(step, step.sender, step.term)
 
     def _entries(self, step: Step, leader: int, term: int) -> None:
-        leadership = self.leader_terms.of(leader, term)
+        leadership = step.leadership or self.leader_terms.of(leader, term)
         if leadership is None or not step.consistent:
             return
         previous, before = step.fields["prev_log_index"], step.fields["prev_log_term"]

@@ -245,8 +245,7 @@ class ClusterCoverage:
         return [coverage for connections in self._between.get(sender, _NONE).values() for coverage in connections]
 
     def record(self, coverage: Coverage, step: Step) -> None:
-        place, term = step.place, step.term if step.real else None
-        message = step.message
+        place, term, message = step.place, step.term, step.message
         offset, size = message.offset, message.payload_length
         coverage.messages += 1
         if offset is not None and offset == coverage.next_offset and size is not None:
@@ -264,15 +263,15 @@ class ClusterCoverage:
         elif coverage.messages > 1:
             self.is_clean = False
             self.unordered_ns = max(self.unordered_ns, coverage.last.time_ns - place.time_ns, 1)
-        if term is not None and (term != coverage.highest_term or not term):
+        if (term != coverage.highest_term or not term) and term is not None and step.real:
             coverage.record_term(term, place)
         if step.type == table.APPEND_ENTRIES:
             coverage.appended_ns = place.time_ns
-            coverage.commit.rise(step.term, step.commit, place)
+            coverage.commit.rise(term, step.commit, place)
             if step.ends is not None:
-                coverage.ends.rise(step.term, step.ends, place)
+                coverage.ends.rise(term, step.ends, place)
         elif step.type == table.APPEND_ENTRIES_RESULT and step.fields.get("rejected") == 0:
-            coverage.matched.rise(step.term, step.fields.get("last_log_index", -1), place)
+            coverage.matched.rise(term, step.fields.get("last_log_index", -1), place)
 
     def _begins_elsewhere(self, coverage: Coverage, step: Step) -> None:
         """Handle a message that does not start where the previous one ended, or whose offsets are unknown."""

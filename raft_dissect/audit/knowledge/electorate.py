@@ -5,6 +5,7 @@ The bootstrap configuration is never sent, and later ones may predate the captur
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.audit.knowledge.reconnects import RETRY_NS
@@ -29,6 +30,7 @@ BASES: dict[Basis, str] = {
 """How a finding names the source of its voters."""
 LIST_WAIT_NS = 600 * 10**9
 """How long a check that relies on a member list waits for a membership change, which would discredit the list."""
+_voter_of = attrgetter("coverage.receiver")
 _MAX_POLLS = 4
 _MAX_LISTS = 64
 _MIN_POLLED = 3
@@ -72,14 +74,16 @@ class _Poll:
         """Connections that would have carried a winner's vote request if their receiver were a voter."""
 
     def add(self, request: VoteRequest) -> None:
-        for server in (request.candidate, request.voter):
+        for server in (request.candidate, request.coverage.receiver):
             if server is not None and self.askers.setdefault(server, request.candidate) != request.candidate:
                 self.askers[server] = None
 
     def add_winner(self, round_: Round) -> None:
-        self._voters = self.voters | {round_.candidate}
-        self._unidentified += [request.coverage for request in round_.requests.values()]
-        del self._unidentified[:-MAX_ITEMS]
+        if round_.candidate not in self._voters:
+            self._voters |= {round_.candidate}
+        for request in round_.requests.values():
+            if request.coverage.receiver not in self._voters:
+                put_last(self._unidentified, request.coverage, MAX_ITEMS)
 
     @property
     def voters(self) -> frozenset[int]:
@@ -92,7 +96,7 @@ class _Poll:
     @property
     def is_complete(self) -> bool:
         """Whether every server that a winner asked has been identified."""
-        return all(coverage.receiver is not None for coverage in self._unidentified)
+        return not self._unidentified or all(coverage.receiver is not None for coverage in self._unidentified)
 
 
 class Electorate:
@@ -105,6 +109,7 @@ class Electorate:
         self._lists = lists
         self._polls: list[_Poll] = []
         self._leaders: dict[int, None] = {}
+        self._latest = VoterSet(frozenset(), "requests")  # reused, because the voters rarely change
 
     # Learning
 
@@ -112,21 +117,20 @@ class Electorate:
         """Record that a candidate treats itself and the recipient as voters."""
         if request.last is None:
             return
-        if self._poll(request.last[1]) is None:
-            self._add_poll(request.last[1])
-        poll = self._poll_of(request.last)
-        if poll is not None:
+        poll = self._poll(request.last[1]) or self._add_poll(request.last[1])
+        if self._shares_log(poll, request.last):
             poll.add(request)
 
-    def _add_poll(self, index: int) -> None:
+    def _add_poll(self, index: int) -> _Poll:
         if len(self._polls) == _MAX_POLLS:  # losers must not displace what is known from a winner
             self._polls.remove(next((poll for poll in self._polls if not poll.voters), self._polls[0]))
         self._polls.append(_Poll(index))
+        return self._polls[-1]
 
     def _elected(self, round_: Round) -> None:
         """Record that a candidate won. Its requests name the voters of the cluster."""
-        poll = None if round_.last is None else self._poll_of(round_.last)
-        if poll is not None:
+        poll = None if round_.last is None else self._poll(round_.last[1])
+        if poll is not None and round_.last is not None and self._shares_log(poll, round_.last):
             poll.add_winner(round_)
 
     def first_append(self, step: Step, round_: Round | None) -> None:
@@ -147,12 +151,15 @@ class Electorate:
 
     def entries(self, step: Step) -> None:
         """Extend each poll over the entries of an AppendEntries, up to the next membership change."""
-        previous, entries = step.fields["prev_log_index"], step.entries
+        previous = step.fields["prev_log_index"]
+        end = previous + len(step.entries)
         for poll in self._polls:
-            if previous <= poll.last and poll.first < previous + len(entries):
-                later = enumerate(entries, previous + 1)
-                change = next((at for at, entry in later if entry.type == table.CHANGE and at > poll.first), None)
-                poll.last = max(poll.last, previous + len(entries)) if change is None else change - 1
+            if previous <= poll.last and poll.first < end:
+                change = _first_change(step, poll.first) if table.CHANGE in step.entry_types else None
+                if change is not None:
+                    poll.last = change - 1
+                elif end > poll.last:
+                    poll.last = end
 
     def bypassed(self, previous: int, end: int) -> None:
         """Record entries `previous` + 1 to `end`, which took the fast path and so contain no membership change."""
@@ -167,9 +174,12 @@ class Electorate:
         configured = self._configurations.voters(index)
         if configured:
             return VoterSet(configured, "configuration")
-        polled = self.polled(index)
-        if len(polled) >= _MIN_POLLED and (poll := self._poll(index)) is not None and poll.is_complete:
-            return VoterSet(polled, "requests")
+        poll = self._poll(index)
+        polled = frozenset[int]() if poll is None else self.polled(index)
+        if poll is not None and len(polled) >= _MIN_POLLED and poll.is_complete:
+            if polled is not self._latest.ids:
+                self._latest = VoterSet(polled, "requests")
+            return self._latest
         listed = frozenset(id_ for id_, votes in self._listed(now_ns).items() if votes)
         return VoterSet(listed, "list") if listed and polled <= listed else None
 
@@ -188,6 +198,8 @@ class Electorate:
         if known is not None and known.basis != "requests":
             return known, 0
         requests = round_.requests.values()
+        if known is not None and round_.candidate in known.ids and known.ids.issuperset(map(_voter_of, requests)):
+            return known, 0
         asked = {request.voter for request in requests if request.voter is not None}
         silent = len({request.coverage.stream.destination for request in requests if request.voter is None})
         ids = self.polled(index) | asked | {round_.candidate}
@@ -220,10 +232,9 @@ class Electorate:
                 return poll
         return None
 
-    def _poll_of(self, last: tuple[int, int]) -> _Poll | None:
-        """Return the poll for a log that ends with this (term, index). Another log may have another configuration."""
-        poll = self._poll(last[1])
-        return poll if poll is not None and (last[1] == poll.first or self._log.term(last[1]) == last[0]) else None
+    def _shares_log(self, poll: _Poll, last: tuple[int, int]) -> bool:
+        """Whether a poll applies to a log that ends with this (term, index). Another log may have other voters."""
+        return last[1] == poll.first or self._log.term(last[1]) == last[0]
 
     def _listed(self, now_ns: int) -> dict[int, bool]:
         """Return whether each listed member votes; empty if the lists may be from before or after a change."""
@@ -250,3 +261,9 @@ class Electorate:
             member.id or by_address.get(member.address) or -number: member.role == "voter"
             for number, member in enumerate(listed.members, 1)
         }
+
+
+def _first_change(step: Step, after: int) -> int | None:
+    """Return the index of the first membership change in an AppendEntries that is above `after`; None if none is."""
+    entries = enumerate(step.entries, step.fields["prev_log_index"] + 1)
+    return next((index for index, entry in entries if entry.type == table.CHANGE and index > after), None)

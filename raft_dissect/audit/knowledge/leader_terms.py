@@ -88,9 +88,10 @@ class SentState:
     def count_request(self, step: Step) -> None:
         """Count an AppendEntries, before `end` is updated."""
         self.requests += 1
-        ends, lost = step.ends, step.coverage.lost
-        if self.mark is not None or ends is None or ends <= self.end or not step.whole or not step.entries:
+        ends = step.ends
+        if not step.entries or self.mark is not None or ends is None or ends <= self.end or not step.whole:
             return
+        lost = step.coverage.lost
         is_first_copy = step.sure or step.fields["prev_log_index"] == self.end
         is_settled = lost is None or step.place.time_ns - lost.time_ns > GRACE_NS
         # Some releases acknowledge a tail of an earlier leader (B1). It is gone once they follow within this term.
@@ -104,7 +105,7 @@ class SentState:
         Writes complete in order, and all else is answered at once. So when an entry is acknowledged, no request up to
         the one that first carried it can still get a response.
         """
-        self.responses = min(self.responses + 1, self.requests)
+        self.responses = self.responses + 1 if self.responses < self.requests else self.requests
         mark = self.mark
         if mark is None or acknowledged < mark.log_index:
             return
@@ -204,12 +205,14 @@ class LeaderTerms:
 
     def recall(self, step: Step) -> None:
         """Attach the leader's current state to a message from the leader, or to a response to the leader."""
-        is_response = step.type == table.APPEND_ENTRIES_RESULT
-        leader, follower = (step.receiver, step.sender) if is_response else (step.sender, step.receiver)
-        if leader is not None and step.term is not None:
-            step.leadership = self._by_term.get(step.term, _NONE).get(leader)
-        if step.leadership is not None and follower is not None:
-            step.sent = step.leadership.sent.get(follower)
+        if step.type == table.APPEND_ENTRIES_RESULT:
+            leader, follower = step.receiver, step.sender
+        else:
+            leader, follower = step.sender, step.receiver
+        if leader is not None and step.term in self._by_term:
+            step.leadership = leadership = self._by_term[step.term].get(leader)
+            if leadership is not None and follower is not None:
+                step.sent = leadership.sent.get(follower)
 
     def in_term(self, term: int) -> Iterator[LeaderTerm]:
         """Return all leaders of a term. More than one violates Election Safety."""
@@ -217,7 +220,9 @@ class LeaderTerms:
 
     def first(self, term: int) -> LeaderTerm | None:
         """Return the first leader seen in a term."""
-        return next(self.in_term(term), None)
+        for leadership in self._by_term.get(term, _NONE).values():
+            return leadership
+        return None
 
     def between(self, first: int, before: int) -> list[LeaderTerm]:
         """Return the leaders of the terms from `first` up to, but not including, `before`, the latest first."""
@@ -226,8 +231,11 @@ class LeaderTerms:
 
     def previous(self, follower: int, before: int) -> tuple[LeaderTerm, SentState] | None:
         """Return the latest leader of a term below `before` that sent the follower anything."""
+        for leadership in self._by_term.get(before - 1, _NONE).values():  # the usual case, without a search
+            if follower in leadership.sent:
+                return leadership, leadership.sent[follower]
         for term, leaders in reversed(self._by_term.items()):
-            for leadership in leaders.values() if term < before else ():
+            for leadership in leaders.values() if term < before - 1 else ():
                 if follower in leadership.sent:
                     return leadership, leadership.sent[follower]
         return None
@@ -240,20 +248,20 @@ class LeaderTerms:
     def sent(self, leader: int | None, follower: int | None, term: int | None) -> SentState | None:
         if leader is None or follower is None or term is None:
             return None
-        leadership = self.of(leader, term)
+        leadership = self._by_term.get(term, _NONE).get(leader)
         return None if leadership is None else leadership.sent.get(follower)
 
     def message(self, step: Step) -> None:
         if step.sender is None or step.receiver is None or step.term is None:
             return
         if step.type == table.APPEND_ENTRIES:
-            self._append(step)
+            self.append(step)
         elif step.type == table.INSTALL_SNAPSHOT:
             self._snapshot(step)
         elif step.type == table.TIMEOUT_NOW:
             self._leadership(step, step.fields.get("last_log_index", -1))
         elif step.type == table.APPEND_ENTRIES_RESULT:
-            self._result(step)
+            self.result(step)
 
     def _leadership(self, step: Step, index: int) -> LeaderTerm:
         assert step.sender is not None
@@ -298,12 +306,13 @@ class LeaderTerms:
             sent = leadership.sent[step.receiver] = SentState(step.place)
         return sent
 
-    def _append(self, step: Step) -> None:
+    def append(self, step: Step) -> None:
+        """Record an AppendEntries between known servers."""
         ends = step.ends
         leadership = self._leadership(step, -1 if ends is None else ends)
         sent = step.sent or self._sent(step, leadership)
         sent.count_request(step)
-        if not sent.has_history:
+        if sent.previous is _NO_INDEXES:
             sent.previous, sent.ends = Indexes(forgets=True), Ends(forgets=True)
         if ends is not None:
             sent.previous.put(SeenIndex(step.fields["prev_log_index"], step.place))
@@ -323,14 +332,15 @@ class LeaderTerms:
         sent.snapshot = max(sent.snapshot, index)
         sent.requests += 1
 
-    def _result(self, step: Step) -> None:
-        fields = step.fields
+    def result(self, step: Step) -> None:
+        """Record an AppendEntriesResult."""
         sent = step.sent or self.sent(step.receiver, step.sender, step.term)
-        if sent is not None and (sent.last_response is None or step.place > sent.last_response):
-            sent.last_response = step.place
-        if sent is not None:
-            sent.count_response(fields.get("last_log_index", -1) if fields.get("rejected") == 0 else -1)
-        if sent is None or "rejected" not in fields or "last_log_index" not in fields:
+        if sent is None:
             return
-        if not fields["rejected"] and fields["last_log_index"] > sent.matched:
-            sent.matched, sent.acknowledged = fields["last_log_index"], step.place
+        fields = step.fields
+        if sent.last_response is None or step.place > sent.last_response:
+            sent.last_response = step.place
+        acknowledged = fields.get("last_log_index", -1) if fields.get("rejected") == 0 else -1
+        sent.count_response(acknowledged)
+        if acknowledged > sent.matched:
+            sent.matched, sent.acknowledged = acknowledged, step.place

@@ -41,8 +41,7 @@ class ServerTerms:
         terms = self._seen.get(server)
         if terms is None:
             terms = self._seen[server] = {}
-        known = terms.get(term)
-        if known is not None and place >= known:
+        if term in terms and place >= terms[term]:
             return
         forgotten = put_highest(terms, term, place)
         if forgotten is not None:
@@ -51,7 +50,8 @@ class ServerTerms:
             self._lowest[server] = term
         if term > self._highest.get(server, -1):
             self._highest[server] = term
-            self.highest = max(self.highest, term)
+            if term > self.highest:
+                self.highest = term
 
     def add_candidacy(self, server: int, term: int) -> None:
         """Record that a server requested real votes in a term."""

@@ -73,6 +73,8 @@ class VoteResponse:
 class Round:
     """One candidate's vote requests, or pre-vote requests, in one term."""
 
+    __slots__ = ("candidate", "first", "last", "pre_vote", "requests", "term")
+
     def __init__(self, request: VoteRequest) -> None:
         self.candidate = request.candidate
         self.term = request.term
@@ -204,8 +206,11 @@ class Votes:
         return term <= self._forgotten
 
     def _of_term(self, known: dict[int, dict[K, V]], term: int) -> dict[K, V]:
-        rounds = next(reversed(self._rounds.values()), _NO_ROUNDS)
-        evicted = evict_terms(known, max((len(round_.requests) for round_ in rounds.values()), default=0))
+        servers = 0
+        for round_ in next(reversed(self._rounds.values()), _NO_ROUNDS).values():
+            if len(round_.requests) > servers:
+                servers = len(round_.requests)
+        evicted = evict_terms(known, servers)
         found, forgotten = of_term(known, term)
         self._forgotten = max(self._forgotten, evicted, forgotten)
         return found

@@ -15,7 +15,6 @@ from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import id_of, server, servers, servers_by_id
 from raft_dissect.cluster.leadership.storms import AUDIT_ROUNDS, STORM_TIMEOUTS, failed_rounds
 from raft_dissect.cluster.state.visibility import ends_of_all
-from raft_dissect.diagnosis.leaderless import without_leader
 from raft_dissect.diagnosis.visibility import shows_leaders
 from raft_dissect.diagnosis.words import REASONS, seconds_between
 from raft_dissect.util.quorum import majority
@@ -170,6 +169,8 @@ class AvailabilityRules(Group):
 
     def _leaderless(self, facts: ClusterFacts, interval: Leaderless, before: Leadership | None) -> None:
         """Report a leaderless period; `before` is the preceding leadership, if known."""
+        from raft_dissect.diagnosis.leaderless import without_leader  # imported lazily: start-up time
+
         place = interval.last if interval.last.frame else interval.first
         self.judge.find(
             LEADER,

@@ -165,7 +165,9 @@ class CommitRules(Group):
         fields, server = step.fields, step.sender
         if server is None or step.receiver is None or step.term is None or "last_log_index" not in fields:
             return
-        put(self._releases, server, (step.version, fields.get("features")))
+        release = step.version, fields.get("features")
+        if self._releases.get(server) != release:
+            put(self._releases, server, release)
         if fields.get("rejected"):
             return
         tail, last = self._tails.get(server), fields["last_log_index"]
@@ -183,6 +185,9 @@ class CommitRules(Group):
                 self.judge.skip(MAJORITY, "unknown_server")
             return
         leadership = step.leadership
+        if leadership is not None and self._is_known_commit(step, leadership, index, ends):
+            self.judge.hold_all((IN_LOG, EXPOSED))
+            return
         commit = _Commit(leader, step.receiver, term, index, step.place, step.sure, _is_with_entry(step, index))
         if index > ends and self.knowledge.log_ends.is_beyond(step):
             message = (
@@ -191,7 +196,8 @@ class CommitRules(Group):
             )
             self._find(IN_LOG, commit, message, None, sure=step.sure)
             return
-        self._refute(step, leader, term)
+        if self._claimed:
+            self._refute(step, leader, term)
         if not self.judge.holds(IN_LOG, index <= ends or self.knowledge.log_ends.is_known(step)):
             stream = step.coverage.number
             put(self._claimed, stream, commit)
@@ -202,6 +208,11 @@ class CommitRules(Group):
         else:
             self.judge.hold(EXPOSED)
         self._progress(commit, leadership)
+
+    def _is_known_commit(self, step: Step, leadership: LeaderTerm, index: int, ends: int) -> bool:
+        """Whether a request only repeats the leader's commit index, and covers it."""
+        is_checked = self._highest is not None and index <= self._highest[0]
+        return is_checked and index == leadership.commit <= ends and step.coverage.number not in self._claimed
 
     def _progress(self, commit: _Commit, leadership: LeaderTerm | None) -> None:
         """Compare a commit index with the earlier ones."""

@@ -369,6 +369,9 @@ class EncodingRules(Group):
         else:
             self._types(step, n_entries, first)
             self._alignment(step, n_entries, first)
+        types = step.entry_types
+        if table.BARRIER not in types and table.CHANGE not in types:
+            return
         for number, (_, type_, size) in enumerate(entries):
             if type_ == table.BARRIER:
                 self._barrier(step, first + number, size)

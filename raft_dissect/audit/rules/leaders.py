@@ -131,7 +131,8 @@ class LeaderRules(Group):
         first = self._leaders.get(term)
         if first is None:
             put_term(self._leaders, term, leader)
-            end = max(step.fields.get("prev_log_index", 0), self.knowledge.leader_terms.end)
+            is_elected = self.knowledge.votes.round(leader, term) is not None  # then `end` is not used
+            end = 0 if is_elected else max(step.fields.get("prev_log_index", 0), self.knowledge.leader_terms.end)
             self.judge.later(partial(self._elected, leader, term, step.place, end), step.place, 2 * GRACE_NS)
         if first is None or first == leader:
             self.judge.hold(ONE_LEADER)
@@ -204,11 +205,12 @@ class LeaderRules(Group):
         others = (voters.ids | knowledge.electorate.polled(end) if voters.basis == "list" else voters.ids) - {leader}
         grants = {voter: knowledge.votes.grants(leader, voter, term) for voter in others}
         own = leader in voters.ids or voters.basis != "configuration"
-        in_time = [grant for grant in grants.values() if grant is not None and not self._is_late(grant, SLACK_NS)]
-        granted = own + len(in_time)
+        given = [grant for grant in grants.values() if grant is not None]
+        late = [grant for grant in given if self._is_late(grant, 0)]
+        granted = own + len(given) - (sum(self._is_late(grant, SLACK_NS) for grant in late) if late else 0)
         is_clear = granted < needed
-        if not is_clear and knowledge.order.is_exact():
-            granted -= sum(self._is_late(grant, 0) for grant in in_time)
+        if late and not is_clear and knowledge.order.is_exact():
+            granted = own + len(given) - len(late)
         if self.judge.holds(MAJORITY, granted >= needed):
             return
         since = min(round_.first, place)

@@ -90,14 +90,18 @@ class OriginRules(Group):
             return
         if not step.consistent or not step.whole:
             return
-        previous = step.fields["prev_log_term"], step.fields["prev_log_index"]
+        self._check_inherited(step, step.sender, term, step.fields["prev_log_term"], step.fields["prev_log_index"])
+        for _, last, entry_term in step.runs:
+            if entry_term < term:
+                self._check_inherited(step, step.sender, term, entry_term, last)
+
+    def _check_inherited(self, step: Step, leader: int, term: int, entry_term: int, index: int) -> None:
+        """Check an entry of an earlier term when a leader first shows it, unless it is known to be committed."""
+        if not entry_term or self.knowledge.log.committed_term(index) is not None:
+            return
         leadership = step.leadership
-        for entry_term, index in (previous, *((run[2], run[1]) for run in step.runs)):
-            is_new = leadership is None or (
-                leadership.terms.get(index) is None and leadership.allows(index, index, entry_term)
-            )
-            if 0 < entry_term < term and is_new and self.knowledge.log.committed_term(index) is None:
-                self._check_claim(_Claim(step, step.sender, term, entry_term, index))
+        if leadership is None or (leadership.terms.get(index) is None and leadership.allows(index, index, entry_term)):
+            self._check_claim(_Claim(step, leader, term, entry_term, index))
 
     def _check_last(self, step: Step, term: int, index: int, *, newest: int) -> None:
         if step.sender is None or step.term is None:
@@ -178,12 +182,11 @@ class OriginRules(Group):
         if step.term is not None and step.term > self._highest:
             self._check_term(step, 0)
 
-    def request_vote_result(self, step: Step) -> None:
-        self._check_term(step, 0)
+    request_vote_result = append_entries_result
 
     def _check_term(self, step: Step, raised: int) -> None:
         """Check the term that the sender had before this message; `raised` is what a candidacy adds to it."""
-        if step.term is None:
+        if step.term is None or step.term <= self._highest:
             return
         knowledge, coverage = self.knowledge, step.coverage
         highest = self._highest = max(self._highest, knowledge.terms.highest)

@@ -177,7 +177,7 @@ class SnapshotRules(Group):
         return electorate.polled(1).difference(server.id for server in servers if server.role == table.VOTER)
 
     def append_entries(self, step: Step) -> None:
-        if step.sender is None or step.receiver is None or step.term is None:
+        if not self.knowledge.snapshots.any or step.sender is None or step.receiver is None or step.term is None:
             return
         sent = self.knowledge.snapshots.last(step.sender, step.receiver)
         if sent is None or sent.appends is not None or sent.coverage is not step.coverage or sent.term != step.term:

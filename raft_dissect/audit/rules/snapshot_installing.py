@@ -129,18 +129,23 @@ class SnapshotInstallingRules(Group):
         if "last_log_index" not in fields:
             return
         pair = step.receiver, step.sender
+        waiting = self._waiting.get(pair) or [step.term, 0]
+        if self.knowledge.snapshots.any and self._answers_snapshot(step, pair, waiting):
+            return
+        if waiting[1] and waiting[0] == step.term:
+            waiting[1] -= 1
+
+    def _answers_snapshot(self, step: Step, pair: tuple[int, int], waiting: list[int]) -> bool:
+        """Check a response against the unanswered snapshots, and return whether it answers one."""
         pending = self.knowledge.snapshots.pending(*pair)
-        answered = [transfer for transfer in pending if answers(step, transfer)] if pending else []
+        answered = [transfer for transfer in pending if answers(step, transfer)]
         for transfer in answered:
             self.judge.later(partial(self._over, transfer, *pair), step.place)
-        waiting = self._waiting.get(pair, [step.term, 0])
-        if answered and not fields["rejected"] and step.term == answered[0].term:
+        if answered and not step.fields["rejected"] and step.term == answered[0].term:
             self.judge.hold_times(ANSWER, len(answered))
-        elif not answered:
-            if pending:
-                self._accepts(step, pending, waiting[1] if waiting[0] == step.term else 1)
-            if waiting[1] and waiting[0] == step.term:
-                waiting[1] -= 1
+        elif pending and not answered:
+            self._accepts(step, pending, waiting[1] if waiting[0] == step.term else 1)
+        return bool(answered)
 
     def _accepts(self, step: Step, pending: list[SentSnapshot], waiting: int) -> None:
         """Report an acknowledgement below the snapshot's last index, unless it may answer another request."""

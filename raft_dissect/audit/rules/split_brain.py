@@ -58,11 +58,8 @@ class SplitBrainRules(Group):
         self._acks: dict[tuple[int, int], dict[int, _Acks]] = {}  # by (leader, term), then by follower
 
     def append_entries_result(self, step: Step) -> None:
-        if step.sender is not None and step.term is not None:
-            self._result(step, step.sender, step.term)
-
-    def _result(self, step: Step, follower: int, term: int) -> None:
-        if step.receiver is None or step.fields.get("rejected") != 0:
+        follower, term = step.sender, step.term
+        if follower is None or term is None or step.receiver is None or step.fields.get("rejected") != 0:
             return
         leadership = step.receiver, term
         acks = self._acks.get(leadership) or get_or_create_term(self._acks, leadership, dict)

@@ -173,8 +173,12 @@ class UnsolicitedRules(Group):
         if response.granted and kind is False and self._repeats_grant(response):
             return
         connections = self.knowledge.connections
-        responses = 1 + sum(_responses(coverage, kind) for coverage in connections.between(voter, candidate))
-        surplus = responses - sum(_requests(coverage, kind) for coverage in connections.between(candidate, voter))
+        responses, requests = 1, 0
+        for coverage in connections.between(voter, candidate):
+            responses += _responses(coverage, kind)
+        for coverage in connections.between(candidate, voter):
+            requests += _requests(coverage, kind)
+        surplus = responses - requests
         before = self._allowed.get((voter, candidate, kind), 0)
         coverage = step.coverage
         is_early = coverage.messages < _QUEUED or step.place.time_ns - coverage.first.time_ns < GRACE_NS
