@@ -73,7 +73,8 @@ class Step:
         """The coverage of the connection that carried the message."""
         self.place: Place = message.place
         preamble = message.preamble
-        self.type: int = preamble.type
+        type_ = preamble.type
+        self.type: int = type_
         self.version: int = preamble.version
         header = message.decoded
         fields = header.fields
@@ -87,9 +88,7 @@ class Step:
         """In AppendEntries: leader_commit; -1 if it is absent or beyond the leader's known log."""
         self.sender: int | None = sender.id
         self.receiver: int | None = receiver.id
-        self.sure: bool = (
-            sender.known_by in ("handshake", "configuration") and coverage.from_start and coverage.unbroken
-        )
+        self.sure: bool = coverage.unbroken and sender.known_by in ("handshake", "configuration")
         """Whether a handshake or configuration identifies the sender, and the bytes are certainly a real message.
 
         After a gap in the connection, payload data can be mistaken for a message.
@@ -115,13 +114,13 @@ class Step:
         self.idle = False
         """In RequestVote: whether the sender is a non-voter. A non-voter cannot win, so its term is ignored."""
         self._runs: list[tuple[int, int, int]] | None = None
-        if self.type == table.REQUEST_VOTE:
+        if type_ == table.REQUEST_VOTE:
             self.real = not fields.get("pre_vote") and ("pre_vote" in fields or self.whole)
             self.vote_request = parse_request(self)
-        elif self.type == table.REQUEST_VOTE_RESULT:
+        elif type_ == table.REQUEST_VOTE_RESULT:
             self.real = "pre_vote" in fields and not fields["pre_vote"]
             self.vote_response = parse_response(self)
-        elif self.type == table.APPEND_ENTRIES:
+        elif type_ == table.APPEND_ENTRIES:
             self.commit = fields.get("leader_commit", -1)
             if "n_entries" in fields:
                 self.ends = fields["prev_log_index"] + fields["n_entries"]

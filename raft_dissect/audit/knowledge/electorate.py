@@ -175,7 +175,7 @@ class Electorate:
         if configured:
             return VoterSet(configured, "configuration")
         poll = self._poll(index)
-        polled = frozenset[int]() if poll is None else self.polled(index)
+        polled = self.polled(index)
         if poll is not None and len(polled) >= _MIN_POLLED and poll.is_complete:
             if polled is not self._latest.ids:
                 self._latest = VoterSet(polled, "requests")
@@ -219,8 +219,10 @@ class Electorate:
 
         A server that leads, or that several candidates treat as a voter, refutes such evidence.
         """
+        if server in self._leaders:
+            return None
         poll = self._poll(index)
-        if server in self._leaders or (poll is not None and poll.askers.get(server, server) is None):
+        if poll is not None and poll.askers.get(server, server) is None:
             return None
         if poll is not None and any(coverage.receiver == server for coverage in poll.passed_over):
             return "requests"

@@ -185,6 +185,7 @@ _MAX_SHAPES = 4096
 
 
 _OF_PREAMBLES = TYPE, LENGTH, VERSION
+_COMMANDS = {(table.COMMAND, 0)}
 _RIGHT_ENTRIES = frozenset((type_, 0) for type_ in table.ENTRY_TYPES)
 """The valid combinations of entry type and entry size modulo 8."""
 
@@ -369,8 +370,7 @@ class EncodingRules(Group):
         else:
             self._types(step, n_entries, first)
             self._alignment(step, n_entries, first)
-        types = step.entry_types
-        if table.BARRIER not in types and table.CHANGE not in types:
+        if kinds == _COMMANDS:
             return
         for number, (_, type_, size) in enumerate(entries):
             if type_ == table.BARRIER:
