@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.audit.catalogue import GROUPS, RULES
 from raft_dissect.audit.defects import explanations
 from raft_dissect.audit.fast_path import FastPath
-from raft_dissect.audit.group import Group, common_steady_fields, listeners, listening
+from raft_dissect.audit.group import Group, common_steady_fields, listeners, listening, overriding
 from raft_dissect.audit.hosts import BY_HOST, HostAudit
 from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge import Knowledge
@@ -106,6 +106,7 @@ class ClusterAudit:
                 break
             steady_until = self._hosts.take_rows(batch, row, end) if self._hosts.active else row
             row = steady_until if steady_until > row else self._evaluate_rows(batch, row, end)
+        batch.release_shared()
 
     def _evaluate_rows(self, batch: MessageBatch, row: int, end: int) -> int:
         """Evaluate `row` and any following rows that the fast path would not speed up. Return the next row."""
@@ -211,12 +212,20 @@ class ClusterAudit:
         if (step.term or 0) < self.knowledge.terms.highest and self.knowledge.shows_recreation(step):
             self._restart(step)
         self.knowledge.recall(step)
+        if not coverage.types >> step.type & 1:
+            self._first_of_type(step)
         if may_be_followed or by_host is not None:
             self._sample(step, by_host)
             return
         for listen in self._listeners[step.type]:
             listen(step)
         self.knowledge.learn(step)
+
+    def _first_of_type(self, step: Step) -> None:
+        for group in self._of_first_messages:
+            group.first_of_type(step)
+        if step.known:
+            step.coverage.types |= 1 << step.type
 
     def _sample(self, step: Step, by_host: Step | None) -> None:
         """Evaluate and record a message, and save its rule outcomes for reuse by later steady messages."""
@@ -255,6 +264,7 @@ class ClusterAudit:
     def _begin(self) -> None:
         self._groups = [group(self.knowledge, self.judge) for group in GROUPS]
         self._listeners = listeners(self._groups)
+        self._of_first_messages = overriding(self._groups, "first_of_type")
         steady_fields = common_steady_fields(listening(self._groups))
         self._fast_path = FastPath(self.knowledge, self.judge, self._groups, self._message, steady_fields)
 

@@ -83,6 +83,9 @@ class Group:
     def message(self, step: Step) -> None:
         """Handle a message of any type, even a truncated one. This is called before the type-specific hook."""
 
+    def first_of_type(self, step: Step) -> None:
+        """Handle a connection's first message of a type, and every message while one of its servers is unknown."""
+
     def append_entries(self, step: Step) -> None:
         """Handle AppendEntries."""
 
@@ -156,7 +159,7 @@ def listeners(groups: Sequence[Group]) -> dict[int, list[Callable[[Step], None]]
 
 def listening(groups: Iterable[Group]) -> list[Group]:
     """Return the groups that override at least one message hook."""
-    return [group for group in groups if _methods([group], "message", *_HOOKS.values())]
+    return [group for group in groups if _methods([group], "first_of_type", "message", *_HOOKS.values())]
 
 
 def _methods(groups: Iterable[Group], *hooks: str) -> list[Callable[[Step], None]]:

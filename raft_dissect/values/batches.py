@@ -389,6 +389,10 @@ class MessageBatch:
             message = self._shared[row] = self.message(row)
         return message
 
+    def release_shared(self) -> None:
+        """Free the messages that `shared` has cached, once their last consumer is done with them."""
+        self._shared.clear()
+
     def _digest(self, message: Message, at: int) -> None:
         """Compute the digests of the message's entries, whose complete data starts at buffer offset `at`."""
         digests = []

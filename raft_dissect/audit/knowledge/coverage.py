@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from raft_dissect.audit.judge import GRACE_NS
@@ -60,6 +61,7 @@ class Coverage:
         "highest_place",
         "highest_term",
         "last",
+        "last_type",
         "lost",
         "lowest_place",
         "lowest_term",
@@ -74,6 +76,7 @@ class Coverage:
         "resent",
         "sender",
         "stream",
+        "types",
         "unbroken",
         "vote_requests",
         "voted",
@@ -115,6 +118,9 @@ class Coverage:
         self.ends = Peak(place)
         """The highest sum of prev_log_index and the entry count."""
         self.messages = 0
+        self.types = 0
+        """A bit set of the message types that were seen while both servers were known."""
+        self.last_type = 0
         self.vote_requests: tuple[VoteRequest | None, ...] = ()
         """The vote requests in order, with None for each one that is truncated or has an unknown sender."""
         self.requested_votes = self.requested_pre_votes = 0
@@ -200,7 +206,7 @@ class ClusterCoverage:
         if coverage.sender is not None and coverage.receiver is not None:
             self._between[coverage.sender][coverage.receiver].remove(coverage)
         self.changes += 1
-        coverage.sender, coverage.receiver = sender, receiver
+        coverage.sender, coverage.receiver, coverage.types = sender, receiver, 0
         if sender is not None and receiver is not None:
             self._unknown.pop(coverage.number, None)
             connections = self._between.setdefault(sender, {}).setdefault(receiver, [])
@@ -242,12 +248,13 @@ class ClusterCoverage:
 
     def of(self, sender: int) -> list[Coverage]:
         """Return the connections from `sender` to all servers, including closed ones."""
-        return [coverage for connections in self._between.get(sender, _NONE).values() for coverage in connections]
+        return list(chain.from_iterable(self._between.get(sender, _NONE).values()))
 
     def record(self, coverage: Coverage, step: Step) -> None:
         place, term, message = step.place, step.term, step.message
         offset, size = message.offset, message.payload_length
         coverage.messages += 1
+        coverage.last_type = step.type
         if offset is not None and offset == coverage.next_offset and size is not None:
             coverage.framed += 1
             coverage.next_offset = offset + table.PREAMBLE_LENGTH + message.preamble.header_length + size
@@ -366,6 +373,8 @@ class ClusterCoverage:
                 for coverage in [coverage for coverage in connections if coverage.end is not None]:
                     connections.remove(coverage)
                     self._connections.pop(coverage.number, None)
+        for coverage in self._connections.values():
+            coverage.types = 0
 
     def missing_in_term(self, terms: ServerTerms, sender: int, receiver: int, term: int, until: Place) -> Reason | None:
         """Return the reason why messages from `sender` to `receiver` in `term` may be missing, or None.

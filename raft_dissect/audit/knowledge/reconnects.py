@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.knowledge.pairs import MAX_PAIRS
 from raft_dissect.util.bounded import get_or_create, put_last
+from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from collections.abc import Hashable, Sequence
 
+    from raft_dissect.audit.knowledge.coverage import Coverage
     from raft_dissect.values import Place
 
 RETRY_NS = 1_000_000_000
@@ -28,15 +30,22 @@ _MAX_KEPT = 1000
 class Attempt:
     """One connection, or an attempt to open one."""
 
-    __slots__ = ("last", "messages", "outcome", "place")
+    __slots__ = ("coverage", "outcome", "place")
 
-    def __init__(self, place: Place, outcome: str = "open") -> None:
+    def __init__(self, place: Place, outcome: str = "open", coverage: Coverage | None = None) -> None:
         self.place = place
         self.outcome = outcome
         """`open` at first, and later `refused` or `ended`."""
-        self.messages = 0
-        self.last = ""
-        """The type name of the connection's last message."""
+        self.coverage = coverage
+
+    @property
+    def messages(self) -> int:
+        return 0 if self.coverage is None else self.coverage.messages
+
+    @property
+    def last(self) -> str:
+        """The type name of the connection's last message; empty if it had none."""
+        return table.MESSAGE_NAMES[self.coverage.last_type] if self.coverage and self.coverage.messages else ""
 
 
 class Storm:

@@ -40,7 +40,7 @@ class CompatibilityRules(Group):
     def begin(self) -> None:
         self._firsts: dict[tuple[int, ServerName], dict[ServerName, Sighting]] = {}  # by type and writer, then reader
 
-    def message(self, step: Step) -> None:
+    def first_of_type(self, step: Step) -> None:
         length = step.message.preamble.header_length
         is_risky = step.version or step.type == table.TIMEOUT_NOW or (step.type, length) == _SHORT_REQUEST
         if is_risky and step.sender is not None and step.receiver is not None:

@@ -183,14 +183,9 @@ class TransportRules(Group):
         self._record_direction(coverage, place)
         self._connects(coverage, place)
 
-    def message(self, step: Step) -> None:
-        coverage = step.coverage
-        if not coverage.messages:
-            self._record_direction(coverage, step.place)
-        attempt = self._open.get(coverage.number)
-        if attempt is not None:
-            attempt.messages += 1
-            attempt.last = table.MESSAGE_NAMES[step.type]
+    def first_of_type(self, step: Step) -> None:
+        if not step.coverage.messages:
+            self._record_direction(step.coverage, step.place)
 
     def request_vote(self, step: Step) -> None:
         handshake = step.message.stream.handshake
@@ -209,11 +204,6 @@ class TransportRules(Group):
                 f"candidate_id {candidate}."
             )
             self.judge.find(CANDIDATE, step.place, text, step.subject(), about=candidate)
-
-    def bypassed(self, step: Step, times: int) -> None:
-        attempt = self._open.get(step.coverage.number)
-        if attempt is not None:
-            attempt.messages += times
 
     def closed(self, coverage: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # the hook's signature
         stream = coverage.stream
@@ -361,7 +351,7 @@ class TransportRules(Group):
                 {*self._host_servers.get(stream.source.host, ()), coverage.sender},
             )
         put_newest(self._listeners, stream.destination, coverage)
-        attempt = self._open[stream.number] = Attempt(place)
+        attempt = self._open[stream.number] = Attempt(place, coverage=coverage)
         self._attempted((coverage.sender, stream.destination), attempt, coverage.sender, stream)
 
     def _listener(self, destination: Endpoint) -> int | None:

@@ -231,8 +231,8 @@ class _Server:
     def when_asked(self, since_ns: int) -> Iterator[Episode]:
         """Yield the periods in which the server did no work, and ignored Raft requests or handshakes."""
         led = {silence.ended for silence in self._facts.silences if silence.follower == self._name} - {None}
-        for quiet in self._raft.gaps(min(max(since_ns, self._evidence.since_ns), self._end.time_ns), self._end.time_ns):
-            if quiet.until in led or not self._is_long(quiet):
+        for quiet in self._long_pauses(min(max(since_ns, self._evidence.since_ns), self._end.time_ns)):
+            if quiet.until in led:
                 continue
             first_ns = max(since_ns, quiet.since.time_ns if quiet.since else 0)
             gaps = self._working.gaps(first_ns, quiet.until.time_ns - 1 if quiet.until else self._end.time_ns)
@@ -240,6 +240,18 @@ class _Server:
             yield from found
             if quiet.since and not quiet.until and all(episode.ended for episode in found):
                 yield from filter(None, [self._vanished(quiet.since)])
+
+    def _long_pauses(self, time_ns: int) -> Iterator[SilentPeriod]:
+        """Yield the long gaps in the server's Raft traffic from `time_ns` on.
+
+        Each lookup reads every link of the server, so short gaps are skipped several at a time.
+        """
+        while gap := next(self._raft.gaps(time_ns, self._end.time_ns), None):
+            if self._is_long(gap):
+                yield gap
+            if gap.until is None:
+                return
+            time_ns = (self._raft.last_until(gap.until.time_ns + self._timing.campaign_ns - 1) or gap.until).time_ns
 
     def _is_long(self, gap: SilentPeriod) -> bool:
         """Whether a pause is too long for a running server. One that has ended may have been a wait for an election."""

@@ -170,5 +170,5 @@ def _has_leader(election: Election) -> bool:
 
 def ends_of_all(traffic: Sequence[Traffic | PathFact]) -> set[ServerName]:
     """Return the servers that send or receive every packet. If there is exactly one, it is the capture point."""
-    ends = [{flow.sender, flow.receiver} for flow in traffic]
-    return set.intersection(*ends) if ends else set()
+    ends = {traffic[0].sender, traffic[0].receiver} if traffic else set()
+    return {name for name in ends if all(name in (flow.sender, flow.receiver) for flow in traffic)}
