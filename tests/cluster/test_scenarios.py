@@ -378,6 +378,11 @@ def test_canonical_follower_that_cannot_write_rejects_the_first_entry() -> None:
     assert reasons(facts) == [("append_entries", 2, 1, "write_failed")]
 
 
+def test_rejection_in_a_later_term_is_no_write_failure_although_its_request_is_missing() -> None:
+    facts = Script("c-0.18.0").append(1, 2, 2, (2, 5), command(2)).result(2, 1, 4, 9, rejected=6).facts()
+    assert reasons(facts) == [("append_entries", 2, 1, "stale_term")]
+
+
 # Snapshots
 
 

@@ -251,10 +251,10 @@ class Replication:
     def _reason(self, message: Message, follower: Server, leader: Server, sent: RecentTerms) -> RefusalReason:
         fields = message.fields
         rejected, last = fields["rejected"], fields["last_log_index"]
-        sent_in = sent.term(rejected)
-        if fields["term"] > (self._terms.current(leader) if sent_in is None else sent_in):
+        sent_in, previous_in = sent.term(rejected), sent.term(rejected - 1)
+        if fields["term"] > (sent_in or previous_in or self._terms.current(leader)):
             return "stale_term"
-        if sent_in is None and sent.term(rejected - 1) is not None:
+        if sent_in is None and previous_in is not None:
             return "write_failed"
         if last >= rejected:
             return "term_mismatch"

@@ -75,7 +75,8 @@ def absences(
         judged = partial(_judged, observers, closed, evidence.end)
         layered = list(judged(stopped(facts, name, evidence, since_ns)))
         for layer in inferred:
-            merged = _merged(judged(layer))
+            # A failure that was too short to be reported must not hide a longer one of the next layer.
+            merged = (a for a in _merged(judged(layer)) if a.ended is None or _is_long_enough(a, facts, evidence.end))
             kept = [a for a in merged if not is_lossy(losses, {name}, a.begun, a.ended or evidence.end)]
             layered += [part for absence in kept for part in _outside(absence, layered)]
         found += [absence for absence in layered if _is_long_enough(absence, facts, evidence.end)]

@@ -141,10 +141,11 @@ def _is_up(outage: Outage, evidence: Evidence) -> bool:
     failed_ns = max(_last_failure_ns(failure, evidence.end) for failure in outage.failures)
     if seen := packets.within(outage.first.time_ns + thresholds.IN_FLIGHT_NS, failed_ns):
         return not _is_recovery(seen, outage)
-    # A single retransmission belongs to an outage that began before the capture.
+    # A single retransmission belongs to an outage that began before the capture, or while it dropped packets.
     first = outage.failures[0]
     is_older = first.kind == "unacknowledged" and first.times == 1
-    return is_older and packets.last_until(first.place.time_ns) is not None
+    dropped = evidence.drops.last_until(first.place.time_ns)
+    return is_older and packets.within(dropped.time_ns if dropped else 0, first.place.time_ns) is not None
 
 
 def _is_recovery(seen: Place, outage: Outage) -> bool:

@@ -100,6 +100,10 @@ class Observers:
         return not is_captured and not any(evidence.at_port(peer, "accepted", name).within(*period) for peer in peers)
 
     def _without_drops(self, episode: Episode) -> Episode | None:
+        if episode.ended is None and "host unanswered" in episode.attempts:
+            # The host may have responded to a dropped retransmission, after which nobody need send to it again.
+            tried = max(outage.last for sent in self._outages[episode.server].values() for outage in sent)
+            episode = episode._replace(ended=self._evidence.drops.first_from(tried.time_ns))
         period = episode.begun, episode.ended or self._evidence.end
         seen = observable(*period, self._evidence)
         if seen is None or seen == period:
