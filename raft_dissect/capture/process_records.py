@@ -24,7 +24,7 @@ def encode_record(item: ProcessEvent | TimePassed) -> bytes:
 
         record = _INSPECTED + encode_facts(item.facts)
         return record if len(record) <= MAX_RECORD_BYTES else _RECORDING.encode()
-    fields = {"hosts": ",".join(item.hosts), "peer": item.peer, "error": item.error}
+    fields = {"hosts": ",".join(item.hosts), "peer": item.peer, "error": item.error, "followed": int(item.is_followed)}
     return " ".join([item.kind, *(f"{key}={value}" for key, value in fields.items() if value)]).encode()
 
 
@@ -43,7 +43,7 @@ def decode_record(comment: bytes, place: Place) -> ProcessEvent | TimePassed:
         peer, error = _failure(fields) if kind == "connect_failed" else (None, None)
     except ValueError:
         return TimePassed(place.time_ns)
-    return ProcessEvent(cast("ProcessEventKind", kind), place, hosts, peer, error)
+    return ProcessEvent(cast("ProcessEventKind", kind), place, hosts, peer, error, is_followed="followed" in fields)
 
 
 def is_loopback(host: str) -> bool:

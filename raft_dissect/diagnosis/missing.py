@@ -22,6 +22,7 @@ RESTART_SECONDS = 5.0
 """A server that is back within this time is considered restarted, which is reported as a note."""
 _STALL_SECONDS = 5.0
 """A shorter silence that has ended is only a note. Overloaded hosts cause such pauses without affecting the cluster."""
+_OTHER_HOST = "If it is listening, another host has its address; add `-i IFACE` to see which."
 _KINDS: dict[AbsenceKind, str] = {
     "down": "server_down",
     "gone": "server_gone",
@@ -66,7 +67,7 @@ def _finding(facts: ClusterFacts, found: Health, times: Sequence[Absence]) -> Fi
     name, longest = last.server, max(seconds_of(facts, absence) for absence in times)
     subject, state = server(name), STATES[last.kind]
     if last.ended is None and last.unwatched is not None:
-        return _unwatched(last, last.unwatched)
+        return _unwatched(facts, last, last.unwatched)
     if last.ended is None:
         what = f"{subject} has been {state} for {duration(longest)}" if longest >= 1 else f"{subject} is {state}"
     elif len(times) == 1:
@@ -103,17 +104,20 @@ def _may_recur(facts: ClusterFacts, times: Sequence[Absence]) -> bool:
     return max(uptime, seconds_between(last.ended, end)) < STARTING_NS / SECOND_NS
 
 
-def _unwatched(absence: Absence, last: Place) -> Finding:
+def _unwatched(facts: ClusterFacts, absence: Absence, last: Place) -> Finding:
     name, seconds = server(absence.server), seconds_between(absence.begun, last)
+    evidence, _ = _DESCRIBED[absence.kind](facts, absence._replace(ended=last))
+    length = f" for at least {duration(seconds)}" if seconds else ""
+    other_view = "give --process the program's name" if absence.evidence == "exited" else "capture on the leader"
     return Finding.of(
         severity="warning",
-        kind="server_down",
+        kind=_KINDS[absence.kind],
         description=Description(
-            f"{name} was down for at least {duration(seconds)}",
-            "its host refused connections",
+            f"{name} was {STATES[absence.kind]}{length}",
+            evidence,
             context="This capture cannot show whether it is back.",
         ),
-        advice=Advice(f"check the log of {name}, or capture on the leader"),
+        advice=Advice(f"check the log of {name}, or {other_view}"),
         servers=(absence.server,),
         evidence=(absence.place, last),
         ended=last,
@@ -154,7 +158,7 @@ def _down(facts: ClusterFacts, absence: Absence) -> tuple[str, Advice]:
         return evidence, Advice(f"check the log of {name} from just before it stopped")
     follow_up = "If it does not start, run `sudo raft-dissect disk` there."
     if not facts.sees_tcp and absence.evidence == "refused" and facts.last_seen(absence.server) is None:
-        follow_up += " If it is listening, another host has its address; add `-i IFACE` to see which."
+        follow_up += f" {_OTHER_HOST}"
     return evidence, Advice(
         f"check the log of {name}, and run `ss -tlnp` on its host to see whether it is listening", follow_up
     )
@@ -228,7 +232,13 @@ def _unresponsive(facts: ClusterFacts, absence: Absence) -> tuple[str, Advice]:
         return _not_following(facts, absence)
     evidence, name = f"it {'did' if absence.ended else 'does'} not respond", server(absence.server)
     if absence.causes == ("address_changed",):
-        return f"{evidence} at its address", Advice(f"check the address of {name}")
+        suspects = "Another host may have that address, or a firewall may reset its connections."
+        return f"{evidence} at its address", Advice(f"check the address of {name}", suspects)
+    if absence.evidence == "refused":
+        return (
+            f"connections to its address {'were' if absence.ended else 'are'} refused",
+            Advice(f"check whether {name} is running", _OTHER_HOST),
+        )
     if absence.causes == ("not_listening",):
         return f"{evidence}, and refuses new connections", Advice(f"run `ss -tlnp` on the host of {name}")
     if "host_gone" not in absence.causes and "link_blocked" not in absence.causes and absence.causes:

@@ -93,7 +93,7 @@ class Gate:
             closed = self._closed.get(key, Place(0, 0))
             is_new = key not in self._absences and (absence.ended is None or absence.begun >= closed)
             if is_new and absence in confirmed and not _is_silent_follower(absence, facts):
-                self._absences[key] = absence._replace(
+                self._absences[key] = confirmation.certain_part(absence, facts)._replace(
                     begun=max(absence.begun, closed), place=max(absence.place, closed)
                 )
                 yield ClusterEvent(_MISSING, self._absences[key].place, self._absences[key], cluster)
@@ -139,7 +139,7 @@ class Gate:
         if since is None and members.lacking and members.all_vote and members.shows_all and is_leaderless:
             self._quorum_lost = max(absence.place for absence in members.missing)
             yield ClusterEvent("quorum_lost", self._quorum_lost, count, cluster)
-        elif since is not None and not members.lacking:
+        elif since is not None and not members.lacking and (facts.current_leader or not _is_any_unwatched(facts)):
             self._quorum_lost = None
             returns = (end for (kind, _), end in self._closed.items() if kind == _MISSING and end > since)
             yield ClusterEvent("quorum_back", max(returns, default=now), count, cluster)
@@ -273,6 +273,11 @@ def _is_over(absence: Absence, facts: ClusterFacts, horizon: Horizon) -> bool:
     later = (other for other in facts.absences if other.server == absence.server and other.begun > absence.begun)
     is_due = horizon.is_last or horizon.now_ns >= certain_ns
     return is_due and all(other.begun.time_ns > certain_ns + 1 for other in later)
+
+
+def _is_any_unwatched(facts: ClusterFacts) -> bool:
+    """Whether a server no longer counts as missing only because the capture would not show its return."""
+    return any(absence.unwatched and not absence.ended for absence in facts.absences)
 
 
 def _is_silent_follower(absence: Absence, facts: ClusterFacts) -> bool:

@@ -333,6 +333,8 @@ def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], ste
     if isolated is not None:
         detail = isolated.detail if KINDS[isolated.kind].subject == "peers" else ""
         return joined(": ", (isolated.summary, detail)), isolated.action
+    if any(absence.evidence == "exited" and absence.unwatched for absence in facts.absences):
+        return "the watched process exited, and a restart would not show", "give --process the program's name"
     return _LEADER_UNKNOWN[facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"]
 
 

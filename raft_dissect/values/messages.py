@@ -383,6 +383,8 @@ class ProcessEvent(NamedTuple):
     """The cause of `connect_failed`. `timeout` includes attempts that the process abandoned after its own timeout."""
     facts: HostFacts | None = None
     """The result of `inspected`."""
+    is_followed: bool = False
+    """With `exited`: whether the program was given by name, so that its next start would be recorded."""
 
     @property
     def time_ns(self) -> int:

@@ -70,6 +70,7 @@ def test_a_killed_process_has_its_address_and_the_time_of_its_exit() -> None:
             attached, exited = finish(capture)
         assert [(event.kind, event.hosts) for event in (attached, exited)] == [("attached", (OWN,)), ("exited", (OWN,))]
         assert attached.time_ns < before <= exited.time_ns <= after
+        assert not exited.is_followed
 
 
 def test_a_restart_is_recorded_but_not_a_helper_process_of_the_same_name(tmp_path: Path) -> None:
@@ -80,7 +81,9 @@ def test_a_restart_is_recorded_but_not_a_helper_process_of_the_same_name(tmp_pat
             pass
         with server(f"listen({OWN!r})", program=str(program)):
             pass
-        assert [(event.kind, event.hosts) for event in finish(capture)] == [("started", (OWN,)), ("exited", (OWN,))]
+        started, exited = finish(capture)
+        assert [(event.kind, event.hosts) for event in (started, exited)] == [("started", (OWN,)), ("exited", (OWN,))]
+        assert exited.is_followed
 
 
 def test_a_process_on_the_wildcard_address_is_located_by_its_first_connection() -> None:

@@ -7,11 +7,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from raft_dissect import health
 from raft_dissect.dissection import Dissection
 from raft_dissect.values import Endpoint, Message, ProcessEvent
 from tests.support.build import capture_files
 from tests.support.build.packets import START, Address, ipv4, tcp
 from tests.support.build.plaintext import HEADER, HEARTBEAT
+from tests.support.drive.command import run
 from tests.support.released import FOLDER
 
 if TYPE_CHECKING:
@@ -56,6 +58,18 @@ def test_the_documented_records_are_read(tmp_path: Path) -> None:
         "connect_failed", (START + SECOND, 0, 0), (A, "fd00::1"), Endpoint("fd00::2", 9000), "refused"
     )
     assert (dissection.statistics.first_ns, dissection.statistics.last_ns) == (START + SECOND, START + 9 * SECOND)
+
+
+@pytest.mark.parametrize(("field", "state"), [("", "unknown"), (" followed=1", "no_leader")])
+def test_an_only_member_stays_down_only_if_its_restart_would_be_recorded(
+    tmp_path: Path, field: str, state: str
+) -> None:
+    records = record(1, f"attached hosts={A}"), record(5, f"exited hosts={A}{field}"), record(60, "recording")
+    members = tmp_path / "cluster.yaml"
+    members.write_text(f"- Address: {A}:9000\n  ID: 1\n  Role: 0\n")
+    capture = write(tmp_path / "a", *records)
+    assert health(capture, members=members).state == state
+    assert "quorum_back" not in run("events", "--json", "--members", str(members), str(capture)).out
 
 
 @pytest.mark.parametrize(

@@ -74,8 +74,14 @@ class Lifecycle:
     LXD and Incus run helper processes under their own name. A helper's start or exit is not a server restart.
     """
 
-    def __init__(self, emit: Callable[[ProcessEvent], None], clock_ns: Callable[[int], int], file: int) -> None:
-        """`clock_ns` converts monotonic times, which all methods take, to times since the epoch."""
+    def __init__(
+        self, emit: Callable[[ProcessEvent], None], clock_ns: Callable[[int], int], file: int, *, follows: bool = False
+    ) -> None:
+        """`clock_ns` converts monotonic times, which all methods take, to times since the epoch.
+
+        `follows` states that processes which start later are traced too.
+        """
+        self._follows = follows
         self._emit = emit
         self._clock_ns = clock_ns
         self._file = file
@@ -171,4 +177,5 @@ class Lifecycle:
     ) -> None:
         if process.is_server:
             hosts = process.announced = process.hosts
-            self._emit(ProcessEvent(kind, Place(self._clock_ns(time_ns), 0, self._file), hosts, peer, error))
+            place = Place(self._clock_ns(time_ns), 0, self._file)
+            self._emit(ProcessEvent(kind, place, hosts, peer, error, is_followed=self._follows and kind == "exited"))

@@ -77,7 +77,7 @@ class ProcessReader:
         """Monotonic time of the last event that was read."""
         self._set_clock()
         since_ns = time.monotonic_ns()
-        self._lifecycle = Lifecycle(packets.put_event, self._clock_ns, file)
+        self._lifecycle = Lifecycle(packets.put_event, self._clock_ns, file, follows=self._expects_more)
         try:
             self._program = Program(wanted, 1 << max(ring_size, 1 << 16).bit_length() - 1)
         except OSError as error:

@@ -101,7 +101,7 @@ def _absence(episode: Episode) -> Absence | None:
         return None
     if cause is None:
         shown = "isolated" if "observer_at_fault" in remaining else shown
-        return Absence(name, "unresponsive", place, begun, ended, reached, shown, None, remaining)
+        return Absence(name, "unresponsive", place, begun, ended, reached, shown, unwatched, remaining)
     if cause not in _KINDS:
         return Absence(name, "unresponsive", place, begun, ended, reached, "silence", None, (cause,))
     return Absence(name, _KINDS[cause], place, begun, ended, reached, shown, unwatched, (cause,))

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 Attempt = Literal[
     "address rebound",
+    "address refused",
     "host answered",
     "host unanswered",
     "link answered",
@@ -34,6 +35,7 @@ Attempt = Literal[
 """A layer and its outcome during an episode. The observer is the server that made the attempts.
 
 - `address`, `observer` `rebound`: a competing binding shows that the address may not lead to that server.
+- `address refused`: some host refused connections, but nothing ties that host to the server.
 - `host`: it sent packets; or it ignored retransmissions and neighbour requests.
 - `link`: the requests were delivered; or segments were lost while the host was up.
 - `port`: a SYN was answered with RST; or the connections of a working server were all reset, and none was closed.
@@ -76,7 +78,7 @@ class _Row(NamedTuple):
     """Any one of these combinations proves it."""
 
 
-_STOPPED = attempts("port refused", "process closed", "process exited")
+_STOPPED = attempts("address refused", "port refused", "process closed", "process exited")
 """The host itself sends these, on a connection that it shares with the observer."""
 _CAUSES: dict[Cause, _Row] = {
     "observer_at_fault": _Row(_STOPPED | {"observer answered"}, (attempts("observer rebound"),)),

@@ -24,7 +24,7 @@ _SAME_MOMENT_NS = 10_000_000
 
 def stopped(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> list[Episode]:
     """Return the episodes in which a server seemed stopped. Those that ended before `since_ns` may be omitted."""
-    exits = list(_exits(name, evidence))
+    exits = list(_exits(facts, name, evidence))
     traced = None if exits else next((event for server, event in evidence.lifecycle if server == name), None)
     if traced is not None and traced.kind != "started":
         return []  # a traced process is running until its exit is recorded
@@ -78,7 +78,7 @@ def unwatched_exit(facts: ClusterFacts, name: ServerName, evidence: Evidence) ->
     return None if is_known else begun
 
 
-def _exits(name: ServerName, evidence: Evidence) -> Iterator[Episode]:
+def _exits(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Iterator[Episode]:
     """Yield the outages of a traced process. Each lasts from an exit until the server has connections again."""
     for server, event in evidence.lifecycle:
         if server == name and event.kind == "exited":
@@ -86,7 +86,12 @@ def _exits(name: ServerName, evidence: Evidence) -> Iterator[Episode]:
             since_ns = event.place.time_ns + thresholds.IN_FLIGHT_NS
             opened = evidence.process(name).starts(since_ns, evidence.end.time_ns)[:1]
             back = min(filter(None, (*opened, evidence.at_port(name, "accepted").first_from(since_ns))), default=None)
-            yield Episode(name, attempts("process exited"), event.place, event.place, back, "exited")
+            episode = Episode(name, attempts("process exited"), event.place, event.place, back, "exited")
+            # The successor of a process that was given by PID is not traced, and an only member has no peer to find it.
+            is_alone = len(facts.servers) == 1 and not evidence.at_port(name, "refused").first_from(since_ns)
+            is_old = evidence.end.time_ns - event.place.time_ns > evidence.timing.reconnect_ns
+            is_unwatched = back is None and is_alone and is_old and not event.is_followed
+            yield episode._replace(unwatched=event.place) if is_unwatched else episode
 
 
 class _Server:
@@ -127,6 +132,9 @@ class _Server:
         last = alive.last_until(begun.time_ns + thresholds.TOGETHER_NS)
         if last is None:
             return False
+        rounds = (election.place for election in self._facts.elections if election.candidate == self._name)
+        if any(last.time_ns - wait_ns <= place.time_ns <= last.time_ns for place in rounds):
+            wait_ns = self._timing.campaign_ns  # a candidate is silent before and between its rounds
         since_ns, until_ns = last.time_ns - wait_ns, (ended or evidence.end).time_ns
         own = [
             (end, link.receiver == self._name)
@@ -134,9 +142,6 @@ class _Server:
             for end in link.connections.ended(since_ns, until_ns)
             if end.by_client == (link.sender == self._name) and since_ns <= end.place.time_ns <= until_ns
         ]
-        rounds = (election.place for election in self._facts.elections if election.candidate == self._name)
-        if any(since_ns <= place.time_ns <= last.time_ns for place in rounds):
-            wait_ns = self._timing.campaign_ns  # a candidate is silent between its rounds
         is_sudden = any(is_inbound and end.place.time_ns <= last.time_ns + wait_ns for end, is_inbound in own)
         return is_sudden and all(end.is_reset for end, _ in own)
 
@@ -156,8 +161,18 @@ class _Server:
                 not gap.until
             ):
                 ended = self._back(gap, inside)
-                episode = Episode(self._name, _REFUSED, begun or refusal, begun or refusal, ended, "refused")
+                found = _REFUSED if begun or any(map(self._is_own_port, inside)) else attempts("address refused")
+                episode = Episode(self._name, found, begun or refusal, begun or refusal, ended, "refused")
                 yield episode._replace(unwatched=self._unwatched(max(failure.last for failure in inside), ended))
+
+    def _is_own_port(self, refusal: Unreached) -> bool:
+        """Whether another host at the server's address would probably have shown.
+
+        System calls show no MAC addresses. They show such a conflict only to a server that keeps reconnecting, and
+        whose vote the other would request. The occasional attempts of a follower's application prove neither.
+        """
+        leader = self._facts.acting_leader(refusal.last.time_ns)
+        return self._evidence.sees_tcp or leader is None or leader.leader in (refusal.sender, refusal.receiver)
 
     @cached_property
     def _exits(self) -> dict[SilentPeriod, Place]:

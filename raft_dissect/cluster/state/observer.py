@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     _Signs = Sequence[tuple[ServerName, LifeSigns]]
 
-_DIRECT = attempts("port refused", "port reset", "process exited")
+_DIRECT = attempts("address refused", "port refused", "port reset", "process exited")
 _FROM_ACTIVITY = attempts("raft answered", "link unanswered")
 """A stream counts as active throughout a gap in the capture, so that a hung server would seem to be cut off."""
 _Period = tuple[int, int]
