@@ -81,6 +81,10 @@ def test_real_captures_show_known_defects_and_no_other_violation(file: str) -> N
         ("s7-canon-0.18.1-pv.pcap", "not sent by 10.77.77.2"),
         # The snaplen removes whole requests between two others.
         ("s1-cowsql-0.22.1.pcap", "snaplen 500"),
+        # Each pair of servers is captured with another clock, and one follower gets an entry with its commit index.
+        ("s1-hostnames-cowsql-0.22.1.pcap", "by server, 400 ms apart"),
+        # The candidate's request is framed only after the response that has its term.
+        ("s3-cowsql-0.22.1.pcap", "behind the handshakes"),
         # One of each family: elections, transfers, and a snapshot.
         ("s7-stall-canon-0.18.1.pcap", "from 18/51"),
         ("s7-stall-canon-0.18.1.pcap", "without 5%, 2"),

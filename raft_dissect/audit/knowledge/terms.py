@@ -65,6 +65,10 @@ class ServerTerms:
         seen = self._seen.get(server, {})
         return min((place for known, place in seen.items() if known >= term), default=None)
 
+    def was_reached(self, term: int, before: Place) -> bool:
+        """Whether any server sent this term or a higher one before a packet."""
+        return any((self.first(server, term) or before) < before for server in self._seen)
+
     def forgotten(self, server: int, term: int) -> bool:
         """Whether the server's first packet in this term may have been evicted."""
         return term <= self._forgotten.get(server, -1)

@@ -120,6 +120,8 @@ FORWARD = Rule(
 )
 _COWSQL = 2
 """The response version that has a 16-bit features field."""
+_BROADCAST_NS = 1_000_000
+"""A leader sends a new entry to all followers that are up to date within this time."""
 
 
 _Tail = tuple[int, int, int, "Place"]
@@ -409,11 +411,21 @@ class CommitRules(Group):
         return pair.acked_by(commit.term, commit.log_index, until_ns)
 
     def _acked_before(self, commit: _Commit, voter: int) -> bool:
-        """Whether the voter's acknowledgement was captured before the commit index, taking the order literally."""
+        """Whether the voter's acknowledgement may precede the commit index, taking the packet order literally.
+
+        In a merged capture, each pair of servers can have its own clock. An acknowledgement that is only late by
+        another pair's clock is therefore excused if its request is late too.
+        """
         pair = self.knowledge.pairs.of(commit.leader, voter)
         if pair is None or voter == commit.leader:
             return voter == commit.leader
-        return pair.acked_by(commit.term, commit.log_index, commit.place.time_ns, 0)
+        term, index, now_ns = commit.term, commit.log_index, commit.place.time_ns
+        sent = self.knowledge.leader_terms.sent(commit.leader, voter, term)
+        request = None if sent is None else sent.ends.reached(index)
+        if request is None or request.time_ns <= now_ns + _BROADCAST_NS:
+            return pair.acked_by(term, index, now_ns, 0)
+        announced = pair.first_commit(term, index)
+        return pair.acked_by(term, index, None if announced is None else announced.time_ns, 0)
 
     def _minority(self, commit: _Commit, leadership: LeaderTerm, voters: list[frozenset[int]], basis: Basis) -> None:
         """Run the deferred check of an entry that was committed before a majority was known to have it."""

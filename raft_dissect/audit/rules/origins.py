@@ -188,8 +188,7 @@ class OriginRules(Group):
         """Check the term that the sender had before this message; `raised` is what a candidacy adds to it."""
         if step.term is None or step.term <= self._highest:
             return
-        knowledge, coverage = self.knowledge, step.coverage
-        highest = self._highest = max(self._highest, knowledge.terms.highest)
+        highest = max(self._highest, self.knowledge.terms.highest)
         is_echo = step.type == table.REQUEST_VOTE_RESULT and step.fields.get("pre_vote")
         is_pre_vote = step.type == table.REQUEST_VOTE and step.fields.get("pre_vote")
         self._highest = max(highest, step.term - bool(is_echo or is_pre_vote))
@@ -200,14 +199,23 @@ class OriginRules(Group):
         is_refusal = step.fields.get("rejected") or (step.real and step.fields.get("vote_granted") == 0)
         if step.sender is None or step.receiver is None or not (raised or is_refusal):
             return
-        connections = knowledge.connections
-        if not highest or coverage.lowest_term is None:
+        if not highest or step.coverage.lowest_term is None:
             self.judge.skip(CAMPAIGNED, "earlier_history")
-        elif not connections.is_clean or coverage.resent is not None:
+        else:
+            self.judge.later(partial(self._check_unexplained, step, step.term - raised, highest), step.place)
+
+    def _check_unexplained(self, step: Step, term: int, highest: int) -> None:
+        """Run the deferred check of a term that no server was known to have. Reassembly can delay that message."""
+        assert step.sender is not None
+        assert step.receiver is not None
+        knowledge, connections = self.knowledge, self.knowledge.connections
+        if knowledge.terms.was_reached(term, step.place):
+            self.judge.hold(CAMPAIGNED)
+        elif not connections.is_clean or step.coverage.resent is not None:
             self.judge.skip(CAMPAIGNED, "gap")
         elif connections.peers(step.sender) < 2 or connections.unidentified():
             self.judge.skip(CAMPAIGNED, "other_direction")
-        elif not raised and knowledge.configurations.latest is not None and not self._votes(step.receiver):
+        elif term == step.term and knowledge.configurations.latest is not None and not self._votes(step.receiver):
             self.judge.skip(CAMPAIGNED, "unknown_voters")  # its own vote requests may have gone elsewhere
         else:
             self.judge.find(
