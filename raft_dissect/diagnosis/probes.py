@@ -6,7 +6,14 @@ from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.health import follows, health
-from raft_dissect.cluster.state.hosts import has_leader, is_sending, lacks_address, voters_of
+from raft_dissect.cluster.state.hosts import (
+    has_leader,
+    has_responding_quorum,
+    is_sending,
+    is_unreachable,
+    lacks_address,
+    voters_of,
+)
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import quorum_impact, server, servers
 from raft_dissect.util.addresses import is_loopback, split
@@ -16,7 +23,7 @@ from raft_dissect.util.units import SECOND_NS, duration
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, Leadership, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.values.host import Probe, ProbeOutcome
 
@@ -27,6 +34,8 @@ _UNREACHED: dict[ProbeOutcome, str] = {
 }
 _ROUND_NS = 5 * SECOND_NS
 """A probe is reported with the slowest of its round, so a server may have returned in between."""
+_HEARTBEATS_NS = 5 * SECOND_NS
+"""Longer than any heartbeat interval. A server that receives nothing cannot measure its cluster's."""
 _HTTP_OK = 200
 _SKEW_SECONDS = 10
 """LXD and Incus store a heartbeat time every 10 s, and call a member offline when theirs is 20 s old."""
@@ -36,6 +45,7 @@ def peer_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     """Yield what one host has found out about all members, its own included."""
     yield from _addresses(facts, view)
     yield from _failed_probes(facts, view)
+    yield from _silent_standbys(facts, view)
     yield from certificate_faults(facts, view)
     yield from _unready(facts, view)
     yield from _clocks(view)
@@ -115,9 +125,43 @@ def _failed_probe(facts: ClusterFacts, view: HostView, name: ServerName, probe: 
         fault, detail = "refuses connections", f"its process is not running, or does not listen on {probe.address}"
     else:
         fault, detail = "does not respond", "its host accepted a connection, but the TLS handshake timed out"
+    role = next((member.role for listed, member in facts.listed if listed == name), None)
+    if role == "spare" and name != view.server and probe.outcome != "stalled":
+        action += ", or remove this spare from the cluster if it has left"
     is_absent = any(absence.server == name and absence.ended is None for absence in facts.absences)
     text = Description(f"{server(name)} {fault}", detail, quorum_impact(facts, name) if is_absent else "")
     return _warning("probe_failed", [name], text, Advice(action))
+
+
+def _silent_standbys(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
+    """Yield the stand-bys that run, but exchange no Raft messages. Only the two ends of that link can see it.
+
+    Probes use small packets, so they also pass a path that loses the large ones with entries.
+    """
+    leader, end_ns = health(facts).leader, (facts.end or view.place).time_ns
+    behind = {backlog.follower for backlog in facts.backlogs}
+    for name, member in facts.listed:
+        if member.role != "standby" or not view.responds(name) or is_sending(facts, name) or name in behind:
+            continue
+        subject, check = f"{server(name)}, a stand-by,", "check the MTU and the firewalls on the path to it"
+        if leader and leader.leader == view.server and _are_responses_due(facts, leader, end_ns):
+            text = Description(f"{subject} is running but does not respond to the leader")
+            yield _warning("not_replicating", [name], text, Advice(f"run `health` there, and {check}"))
+        elif leader is None and name == view.server and _are_heartbeats_due(facts, view, end_ns):
+            text = Description(f"{subject} receives no Raft messages, although a majority of the voters responds")
+            yield _warning("not_replicating", [name], text, Advice(f"if a voter has a leader, {check}"))
+
+
+def _are_responses_due(facts: ClusterFacts, leader: Leadership, end_ns: int) -> bool:
+    """Whether every follower has had the time to respond. One has just done so, so a heartbeat was due."""
+    has_waited = end_ns - leader.first.time_ns > facts.timing.following_ns
+    return has_waited and any(is_sending(facts, name) for name in voters_of(facts) if name != leader.leader)
+
+
+def _are_heartbeats_due(facts: ClusterFacts, view: HostView, end_ns: int) -> bool:
+    """Whether a leader could exist and reach this host, and has had the time to send it heartbeats."""
+    is_explained = view.transfer_from is not None or is_unreachable(facts, view) or any(certificate_faults(facts, view))
+    return end_ns - view.first.time_ns >= _HEARTBEATS_NS and has_responding_quorum(facts, view) and not is_explained
 
 
 def certificate_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
