@@ -29,7 +29,7 @@ def lagging_followers(facts: ClusterFacts) -> Iterator[Finding]:
         else:
             text, advice = _measured(backlog) if backlog.evidence == "entries" else _estimated(backlog, seconds)
         yield Finding.of(
-            severity="warning",
+            severity="note" if facts.is_joining(backlog.follower, facts.end or backlog.place) else "warning",
             kind="lagging_follower",
             description=text.followed_by(_impact(backlog, facts)),
             advice=advice,

@@ -33,6 +33,8 @@ def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
         end = catch_up.finished or facts.end
         if catch_up.unread or end is None or seconds_between(catch_up.place, end) < _CATCH_UP_SECONDS:
             continue
+        if facts.is_joining(catch_up.follower, end):
+            continue
         took = duration(seconds_between(catch_up.place, end))
         follower = server(catch_up.follower)
         state = f"took {took} to catch up"

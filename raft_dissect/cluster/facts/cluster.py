@@ -31,6 +31,7 @@ from raft_dissect.cluster.facts.replication import (
 )
 from raft_dissect.cluster.facts.servers import Incompatibility, ServerFact, ServerName, TwoHosts
 from raft_dissect.cluster.leadership.timeouts import C_RAFT
+from raft_dissect.cluster.thresholds import STARTING_NS
 from raft_dissect.cluster.timing import Timing, timing
 from raft_dissect.util.reprs import brief, counts
 from raft_dissect.values import Place
@@ -113,6 +114,8 @@ class ClusterFacts(NamedTuple):
     """The members' hosts that were inspected shortly before the end of the capture."""
     rebindings: tuple[Rebinding, ...] = ()
     """The periods in which an address was not known to lead to its server."""
+    newcomers: tuple[tuple[ServerName, Place], ...] = ()
+    """The servers to which an established leader began to replicate, as after a promotion, with its first request."""
 
     @property
     def former_names(self) -> set[ServerName]:
@@ -147,6 +150,10 @@ class ClusterFacts(NamedTuple):
         """Return the packet of a server's last message; None if the server is unknown or sent no message."""
         server = self.server(name)
         return None if server is None else server.last_seen
+
+    def is_joining(self, name: ServerName, until: Place) -> bool:
+        """Whether a new replica may still have been receiving and persisting the whole database at a given time."""
+        return any(new == name and until.time_ns - first.time_ns < STARTING_NS for new, first in self.newcomers)
 
     def leader_at(self, place: Place) -> Leadership | None:
         """Return the latest leadership whose first and last messages enclose a packet; None if there is none.

@@ -58,6 +58,7 @@ def absences(
         for end in (outage.sender, outage.receiver):
             by_end.setdefault(end, []).append(outage)
     refusing = {failure.receiver for failure in facts.unreached if failure.kind == "refused"}
+    is_long = partial(_is_long_enough, facts=facts, end=evidence.end)
     found: list[Absence] = []
     for name in dict.fromkeys((*_suspects(facts, evidence), *(episode.server for episode in on_links))):
         own = by_end.get(name, ())
@@ -73,13 +74,13 @@ def absences(
         inferred = vanished, blocked, [*(episode for episode in unreached if not episode.attempts), *quiet]
         closed = closed_port(name, evidence) if name in refusing else None
         judged = partial(_judged, observers, closed, evidence.end)
-        layered = list(judged(stopped(facts, name, evidence, since_ns)))
+        # A failure that is too short to be reported must not hide a longer one of a later layer.
+        layered = list(filter(is_long, judged(stopped(facts, name, evidence, since_ns))))
         for layer in inferred:
-            # A failure that was too short to be reported must not hide a longer one of the next layer.
-            merged = (a for a in _merged(judged(layer)) if a.ended is None or _is_long_enough(a, facts, evidence.end))
+            merged = _merged(judged(layer))
             kept = [a for a in merged if not is_lossy(losses, {name}, a.begun, a.ended or evidence.end)]
-            layered += [part for absence in kept for part in _outside(absence, layered)]
-        found += [absence for absence in layered if _is_long_enough(absence, facts, evidence.end)]
+            layered += [part for absence in kept for part in _outside(absence, layered) if is_long(part)]
+        found += layered
     return tuple(sorted(found, key=lambda absence: absence.begun))
 
 
@@ -125,6 +126,8 @@ def _is_long_enough(absence: Absence, facts: ClusterFacts, end: Place) -> bool:
     )
     if is_hang_of_replaced_leader(absence, facts):
         least_ns = facts.timing.following_ns  # with a short election timeout, a short stall costs the leadership
+    if absence.evidence == "silence" and facts.is_joining(absence.server, absence.ended or end):
+        return False
     is_certain = absence.evidence == "exited"
     return is_certain or (absence.ended or end).time_ns - absence.begun.time_ns >= least_ns
 

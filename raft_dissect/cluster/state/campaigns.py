@@ -33,11 +33,13 @@ def campaigning(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> It
         return
     if _installs_snapshots(name, first, facts):
         return  # heartbeats wait behind a long transfer
-    if _is_member(name, facts) and not is_ignored(name, leader.leader, first, facts, evidence):
+    if _is_replica(name, facts) and not is_ignored(name, leader.leader, first, facts, evidence):
         # TCP keeps sending only while data is acknowledged. The heartbeats then merely wait behind that data.
         is_delivered = heartbeats.sustained_from(first.time_ns, evidence.timing.following_ns) is not None
         episode = Episode(name, attempts("raft answered", "observer answered"), first, first, None, "campaign")
-        yield episode.observing("link unanswered") if evidence.sees_tcp and not is_delivered else episode
+        is_addressed = is_at_leader or facts.configuration is not None
+        is_lost = evidence.sees_tcp and is_addressed and not is_delivered
+        yield episode.observing("link unanswered") if is_lost else episode
 
 
 def is_ignored(name: ServerName, leader: ServerName, asked: Place, facts: ClusterFacts, evidence: Evidence) -> bool:
@@ -88,6 +90,9 @@ def _installs_snapshots(name: ServerName, around: Place, facts: ClusterFacts) ->
     return any(place.time_ns >= around.time_ns - facts.timing.campaign_ns for place in answers)
 
 
-def _is_member(name: ServerName, facts: ClusterFacts) -> bool:
+def _is_replica(name: ServerName, facts: ClusterFacts) -> bool:
+    """Whether a leader may owe a server heartbeats. A voter that became a spare while it was down never learns that."""
     configuration = facts.configuration
-    return configuration is None or any(server.id == name for server in configuration.servers)
+    return configuration is None or any(
+        server.id == name and server.role_name != "spare" for server in configuration.servers
+    )

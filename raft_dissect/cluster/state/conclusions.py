@@ -11,6 +11,7 @@ from raft_dissect.cluster.state.backlogs import backlogs, is_congested
 from raft_dissect.cluster.state.forgotten import with_forgotten
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.links import blocked_links, lossy_links, outages, silent_links
+from raft_dissect.cluster.state.newcomers import newcomers
 from raft_dissect.cluster.state.observer import capture_point, observable
 from raft_dissect.cluster.state.rosters import with_rosters
 from raft_dissect.values import Place
@@ -41,7 +42,7 @@ def concluded(
     facts = facts._replace(rebindings=rebindings(facts, evidence))
     evidence.vantage = capture_point(facts, evidence)
     facts = with_rosters(facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp), evidence)
-    facts = facts._replace(confirmed=facts.confirmed or bool(facts.rosters))
+    facts = facts._replace(confirmed=facts.confirmed or bool(facts.rosters), newcomers=(*newcomers(facts, evidence),))
     if evidence.has_drops:
         facts = _observable_attempts(facts, evidence)
     # Failed attempts at a server's former address do not show that it is missing.
