@@ -22,6 +22,25 @@ if TYPE_CHECKING:
     Options = argparse.ArgumentParser | argparse._ArgumentGroup
 
 _UNTRACED = "warning: the process has exited, so only packets are captured; --pid follows a server across restarts"
+_ANALYSIS = (
+    "hashlib",
+    "ipaddress",
+    "socket",
+    "statistics",
+    "unicodedata",
+    "raft_dissect.clients.observed",
+    "raft_dissect.cluster.encrypted.analysis",
+    "raft_dissect.cluster.encrypted.backlogs",
+    "raft_dissect.diagnosis.causes",
+    "raft_dissect.diagnosis.clients",
+    "raft_dissect.diagnosis.clocks",
+    "raft_dissect.dissection",
+    "raft_dissect.streams.clients",
+    "raft_dissect.tls.estimates.estimates",
+    "raft_dissect.tls.estimates.traffic",
+    "raft_dissect.wire.client_codec",
+)
+"""Modules that the analysis imports lazily, for every command."""
 
 
 def add_sources(command: Options) -> None:
@@ -189,8 +208,8 @@ def open_key_log(options: argparse.Namespace) -> KeyLog | None:
 
 
 def import_all(names: Iterable[str]) -> None:
-    """Import modules before root is dropped: Python may be installed in a directory that only root can read."""
+    """Import these modules and the analysis before root is dropped: Python may be readable only by root."""
     from importlib import import_module
 
-    for name in names:
+    for name in (*_ANALYSIS, *names):
         import_module(name)

@@ -69,27 +69,15 @@ _OF_HOST = ("--local", "--probe", "--write", "--data-dir")
 _HISTORY_NS = 600_000_000_000
 """How much history `--wait` retains."""
 _IMPORTED_LATER = (
-    "hashlib",
-    "socket",
-    "unicodedata",
     "raft_dissect.capture.writer",
-    "raft_dissect.clients.observed",
     "raft_dissect.commands.run",
     "raft_dissect.live.recording",
     "raft_dissect.results.local",
-    "raft_dissect.diagnosis.clients",
-    "raft_dissect.diagnosis.clocks",
-    "raft_dissect.dissection",
     "raft_dissect.results.builder",
     "raft_dissect.results.condition",
     "raft_dissect.report.health",
     "raft_dissect.report.nagios",
     "raft_dissect.report.names",
-    "raft_dissect.cluster.encrypted.analysis",
-    "raft_dissect.streams.clients",
-    "raft_dissect.tls.estimates.estimates",
-    "raft_dissect.tls.estimates.traffic",
-    "raft_dissect.wire.client_codec",
 )
 """Modules that are normally imported lazily. They are preloaded, because dropping root may make them unreadable."""
 

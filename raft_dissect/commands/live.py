@@ -47,22 +47,13 @@ _SIZE = re.compile(r"(\d+(?:\.\d+)?)([kMG]?)i?B?")
 _UNITS = {"": 1, "k": 1 << 10, "M": 1 << 20, "G": 1 << 30}
 _BLOCKED_SECONDS = 3.0
 _IMPORTED_LATER = (
-    "hashlib",
-    "socket",
     "threading",
-    "unicodedata",
     "raft_dissect.capture.writer",
-    "raft_dissect.clients.observed",
-    "raft_dissect.cluster.encrypted.analysis",
-    "raft_dissect.diagnosis.clients",
-    "raft_dissect.dissection",
     "raft_dissect.events.gate",
     "raft_dissect.live.lines",
     "raft_dissect.live.loop",
     "raft_dissect.live.recording",
     "raft_dissect.live.silence",
-    "raft_dissect.streams.clients",
-    "raft_dissect.tls.estimates.traffic",
 )
 """Modules to preload, because a lazy import could fail after root privileges have been dropped."""
 _SCREEN = ("raft_dissect.live.screen.app", "textual.drivers.linux_driver", "textual.widgets")

@@ -37,19 +37,10 @@ _KERNEL_RING = 32 << 20
 _IMPORTED_LATER = (
     "_strptime",
     "encodings.utf_8_sig",
-    "statistics",
-    "unicodedata",
     "raft_dissect.capture.clocks",
     "raft_dissect.capture.inferred_events",
-    "raft_dissect.clients.observed",
-    "raft_dissect.cluster.encrypted.analysis",
-    "raft_dissect.cluster.encrypted.backlogs",
-    "raft_dissect.diagnosis.clocks",
     "raft_dissect.events.gate",
     "raft_dissect.events.driver",
-    "raft_dissect.streams.clients",
-    "raft_dissect.tls.estimates.estimates",
-    "raft_dissect.tls.estimates.traffic",
 )
 """Modules that the analysis and the reports import lazily. Their files may be unreadable without root."""
 

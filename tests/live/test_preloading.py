@@ -1,4 +1,4 @@
-"""`live` and `health` import all that they need before they drop privileges: Python may be unreadable afterwards."""
+"""Live commands import all that they need before they drop privileges: Python may be unreadable afterwards."""
 
 from __future__ import annotations
 
@@ -22,6 +22,27 @@ for source in packets:
     dissection = Dissection(source, watch_sealed=True, digest_data=True)
 {work}
 sys.exit(", ".join(sorted(set(sys.modules) - before)) or 0)
+"""
+LAZY_IMPORTS = """
+import ast, sys
+from importlib import import_module
+from pathlib import Path
+command = import_module("raft_dissect.commands." + sys.argv[1])
+command.import_all(command._IMPORTED_LATER)
+loaded = dict(sys.modules)
+stages = "util.addresses values streams cluster clients diagnosis events content results report anonymous recorder".split()
+missing = set()
+for name, module in loaded.items():
+    if name.startswith(tuple(f"raft_dissect.{stage}" for stage in stages)):
+        source = Path(module.__file__)
+        text = source.with_name(source.name.partition(".")[0] + ".py").read_text()
+        for function in ast.walk(ast.parse(text)) if "    from " in text or "    import " in text else ():
+            for node in ast.walk(function) if isinstance(function, ast.FunctionDef) else ():
+                if isinstance(node, ast.ImportFrom):
+                    missing.add(node.module)
+                elif isinstance(node, ast.Import):
+                    missing.update(alias.name for alias in node.names)
+sys.exit(", ".join(sorted(missing - set(loaded))) or 0)
 """
 WORK = {
     "live": """
@@ -47,5 +68,13 @@ def test_nothing_is_imported_while_packets_are_analysed(command: str) -> None:
     program = PROGRAM.format(command=command, work=WORK[command])
     done = subprocess.run(
         [sys.executable, "-c", program, *files], capture_output=True, text=True, env=environment(), check=False
+    )
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+@pytest.mark.parametrize("command", ["live", "health", "record_service"])
+def test_every_import_inside_a_function_of_the_analysis_or_the_reports_is_preloaded(command: str) -> None:
+    done = subprocess.run(
+        [sys.executable, "-c", LAZY_IMPORTS, command], capture_output=True, text=True, env=environment(), check=False
     )
     assert (done.returncode, done.stderr) == (0, "")

@@ -12,26 +12,6 @@ from tests.support.drive.recording import outages, record
 if TYPE_CHECKING:
     from pathlib import Path
 
-PROGRAM = """
-import ast, sys
-from pathlib import Path
-from raft_dissect.commands import record_service
-record_service.import_all(record_service._IMPORTED_LATER)
-loaded = dict(sys.modules)
-stages = "streams cluster clients diagnosis events content results report anonymous recorder".split()
-missing = set()
-for name, module in loaded.items():
-    if name.startswith(tuple(f"raft_dissect.{stage}" for stage in stages)):
-        source = Path(module.__file__)
-        text = source.with_name(source.name.partition(".")[0] + ".py").read_text()
-        for function in ast.walk(ast.parse(text)) if "    from " in text or "    import " in text else ():
-            for node in ast.walk(function) if isinstance(function, ast.FunctionDef) else ():
-                if isinstance(node, ast.ImportFrom):
-                    missing.add(node.module)
-                elif isinstance(node, ast.Import):
-                    missing.update(alias.name for alias in node.names)
-sys.exit(", ".join(sorted(missing - set(loaded))) or 0)
-"""
 BUNDLING = """
 import sys
 from datetime import timezone
@@ -46,13 +26,6 @@ bundles.remove_reports(bundle)
 reports.finish_bundle(bundle, 1 << 30, timezone.utc)
 sys.exit(", ".join(sorted(set(sys.modules) - before)) or 0)
 """
-
-
-def test_every_import_inside_a_function_of_the_analysis_or_the_reports_is_preloaded() -> None:
-    done = subprocess.run(
-        [sys.executable, "-c", PROGRAM], capture_output=True, text=True, env=environment(), check=False
-    )
-    assert (done.returncode, done.stderr) == (0, "")
 
 
 def test_writing_a_bundle_imports_nothing(tmp_path: Path) -> None:
