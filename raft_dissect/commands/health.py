@@ -60,6 +60,7 @@ _DOUBT_SECONDS = 45.0
 _PROBING_SECONDS = 11.5
 """With `--probe`, the watch ends this long after the start of the program, which must answer within 15 s."""
 _DRAIN_SECONDS = 1.0
+"""The rest of the time for `--probe`. It serves either to resolve a doubt or to read late packets."""
 _DISK_SECONDS = 5.0
 """The part of the watch for the check of a stopped server's directory. The probes follow it."""
 _MAX_START_SECONDS = 5.0
@@ -303,7 +304,7 @@ def _stop_rule(options: argparse.Namespace, begun: float, *, is_idle: bool) -> _
         return _StopRule(least, most, most, ("healthy",))
     if options.probe:
         most = _probing_seconds(begun)
-        return _StopRule(_MIN_SECONDS, most, most, ("healthy", "degraded", "no_leader"))
+        return _StopRule(_MIN_SECONDS, most, most + _DRAIN_SECONDS, ("healthy", "degraded", "no_leader"))
     in_doubt = _MAX_SECONDS if options.nagios else _DOUBT_SECONDS  # an agent kills a plugin that exceeds its timeout
     return _StopRule(_MIN_SECONDS, _MAX_SECONDS, in_doubt, ("healthy", "degraded", "no_leader"))
 

@@ -115,18 +115,25 @@ def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None,
     appends = SlowAppends()
     with network_of(namespace):
         for number, (facts, server) in enumerate(inspections(target)):
-            process = facts.process and facts.process._replace(slow_appends_ms=appends.milliseconds)
+            stalls = appends.milliseconds
+            process = facts.process and facts.process._replace(slow_appends_ms=stalls)
             wait = partial(_wait_and_sample, appends, server)
             job = partial(send, facts._replace(process=process), server, is_first=not number)
-            if not _run_round(job, parent, wait) or wait([parent.fileno()], _PAUSE_SECONDS):
+            # The second stall proves a slow disk, and a short watch may end before the pause does.
+            enough = 2 if len(stalls) < 2 else math.inf
+            if not _run_round(job, parent, wait) or wait([parent.fileno()], _PAUSE_SECONDS, enough):
                 return
 
 
-def _wait_and_sample(appends: SlowAppends, server: LocalServer | None, files: list[int], seconds: float) -> list[int]:
-    """Return the files that become readable within `seconds`, and time the server's writes meanwhile."""
+def _wait_and_sample(
+    appends: SlowAppends, server: LocalServer | None, files: list[int], seconds: float, enough: float = math.inf
+) -> list[int]:
+    """Time the server's writes for `seconds`, or until `enough` have stalled. Return earlier with readable files."""
     deadline = time.monotonic() + seconds
     while not (ready := select.select(files, [], [], _SAMPLE_SECONDS)[0]) and time.monotonic() < deadline:
         appends.note(() if server is None else appending(server.pid), time.monotonic())
+        if len(appends.milliseconds) >= enough:
+            break
     return ready
 
 
