@@ -16,7 +16,7 @@ from raft_dissect.values import Place
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, LeaderUnknownCause, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, LeaderUnknownCause, Rebinding, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.quorum import Quorum, Shortage
 
@@ -48,7 +48,7 @@ class _Periods:
         observers = _observers(facts)
         self._blinding = [a for a in facts.absences if a.server in observers or a.evidence == "isolated"]
         """The absences during which the observer may have been at fault."""
-        self._misaddressed = [found for found in facts.rebindings if facts.vantage in found.servers]
+        self._misaddressed = _misaddressed(facts)
 
     def judge(self, gap: Leaderless, doubt: LeaderUnknownCause | None) -> Leaderless | LeaderUnknownCause:
         """Return the period if it was leaderless, and otherwise the reason why that is unknown."""
@@ -123,7 +123,7 @@ def _since_sole_voter_stopped(facts: ClusterFacts, gap: Leaderless) -> Leaderles
 def _others_kept_campaigning(facts: ClusterFacts, gap: Leaderless) -> bool:
     """Whether a healthy server requested votes in round after round, up to the end of the period."""
     missing = {absence.server for absence in facts.absences if absence.overlaps(gap.first, gap.last)}
-    missing |= {name for found in facts.rebindings if facts.vantage in found.servers for name in found.servers}
+    missing |= {name for found in _misaddressed(facts) for name in found.servers}
     rounds: dict[ServerName, list[int]] = {}
     for election in between(facts.elections, gap.first, gap.last):
         if election.candidate not in missing and election.candidate != facts.vantage:
@@ -134,6 +134,12 @@ def _others_kept_campaigning(facts: ClusterFacts, gap: Leaderless) -> bool:
         and gap.last.time_ns - times[-1] <= 2e9 * facts.election_timeout_seconds
         for times in rounds.values()
     )
+
+
+def _misaddressed(facts: ClusterFacts) -> list[Rebinding]:
+    """Return the periods in which the observer had lost its address. A second MAC address alone does not show that."""
+    own = (found for found in facts.rebindings if facts.vantage in found.servers)
+    return [found for found in own if found.is_proven or not found.is_taken]
 
 
 def _observers(facts: ClusterFacts) -> set[ServerName]:
