@@ -283,7 +283,10 @@ def test_no_value_is_on_any_page_of_the_full_screen(planted: Planted) -> None:
             await view.press("h")
             found = [view.text, *view.detail_pages()]
             await view.press("s", "enter")
-            return "\n".join([*found, view.text])
+            for _ in range(3):  # the statements belong to one of several clusters
+                found.append(view.text)
+                await view.press("c")
+            return "\n".join(found)
 
     text = asyncio.run(pages())
     assert "WITHOUT ROWID" in text

@@ -21,6 +21,8 @@ class Fault(NamedTuple):
     rule: str
     verdict: str
     frame: int
+    errors: tuple[str, ...] = ()
+    """The rules of the errors that accompany an observation."""
 
 
 FAULTS = (
@@ -33,7 +35,7 @@ FAULTS = (
     Fault("loses-its-tail", "MON-04", "violation", 488),
     Fault("sends-other-data", "LM-01", "suspect", 45),
     Fault("skips-pre-votes", "EL-07", "observation", 245),
-    Fault("standby-asks-for-votes", "EL-10", "observation", 739),
+    Fault("standby-asks-for-votes", "EL-10", "observation", 739, ("EL-15",)),  # it jumps from term 2 to 7
     Fault("stops-answering", "REPL-08", "observation", 281),
     Fault("takes-back-acknowledgements", "MON-05", "violation", 325),
     Fault("takes-back-commits", "MON-02", "suspect", 45),
@@ -51,7 +53,7 @@ def test_a_broken_cluster_is_reported(fault: Fault) -> None:
         assert errors[0] == expected
     else:
         assert expected in found
-        assert errors == []
+        assert tuple(error.rule for error in errors) == fault.errors
 
 
 def test_every_broken_capture_has_an_expectation() -> None:

@@ -52,7 +52,7 @@ NO_CAPTURES = {
     "text mode": (b"\n\r\n" + section()[4:], "binary mode"),
     "zeros": (bytes(100), "00 00 00 00"),
     "half a magic": (b"\xd4\xc3", "2 bytes"),
-    "gzipped text": (gzip.compress(b"hello"), "compressed"),
+    "gzipped text": (gzip.compress(b"hello"), "after decompression, it is text"),
     "gzipped nothing": (gzip.compress(b""), "empty"),
     "cut gzip": (b"\x1f\x8b\x08", "gzip data is truncated"),
     "damaged zstd": (b"\x28\xb5\x2f\xfd" + b"\xff" * 40, "zstd data cannot be decompressed"),

@@ -10,10 +10,11 @@ from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.capture.process_records import decode_record, encode_record
 from raft_dissect.commands.referral import with_wait_hint
 from raft_dissect.results.condition import conditions
-from raft_dissect.values import Member, Place, ProcessEvent, TimePassed
+from raft_dissect.values import Member, Place, TimePassed
 from raft_dissect.values.host import HostFacts, Probe, ServerProcess
 from tests.support.build.absences import refused, without_server_2
-from tests.support.build.heartbeats import beat, heartbeats
+from tests.support.build.heartbeats import beat
+from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, SECOND, THREE, host, inspected
 from tests.support.build.packets import START, Address, Connection
 from tests.support.build.packets import capture as capture_of
 from tests.support.build.scripts import Script, address, command
@@ -21,25 +22,7 @@ from tests.support.build.tcp_fields import sent_at
 from tests.support.build.transformations import by_time, numbered
 from tests.support.drive.command import run, run_on_terminal
 
-SECOND = 1_000_000_000
-RUNNING = ServerProcess(START - 3600 * SECOND)
 _ELSEWHERE = RUNNING._replace(other_listeners=("127.0.0.1:9001",))
-THREE = ("voter",) * 3
-LEADING, FOLLOWING = beat(Script(), 0, 10_000, 2, 3).packets(), heartbeats(10).packets()
-"""The traffic at server 1 and at server 2."""
-
-
-def host(at, roles=THREE, probes=None, **fields):
-    """The facts at a member. `probes` has the outcomes other than `responded`."""
-    members = tuple(Member(address(n), role, n, f"node{n}") for n, role in enumerate(roles, 1))
-    if probes is not None:
-        probes = tuple(Probe(member.address, probes.get(member.id, "responded")) for member in members)
-    facts = HostFacts(members, 7, members[at - 1], RUNNING, term=2, has_address=True, probes=probes)
-    return facts._replace(**fields)
-
-
-def inspected(facts, seconds=0):
-    return ProcessEvent("inspected", Place(START + int(seconds * SECOND), 0), (), facts=facts)
 
 
 @pytest.fixture

@@ -3,9 +3,9 @@
 import pytest
 
 from raft_dissect.capture.encoding import pcapng_file
-from tests.diagnosis.test_hosts import FOLLOWING, LEADING, THREE, host, inspected
 from tests.support.build.absences import refused, without_server_2
 from tests.support.build.heartbeats import beat
+from tests.support.build.hosts import FOLLOWING, LEADING, THREE, host, inspected
 from tests.support.build.scripts import Script
 from tests.support.build.tcp_fields import sent_at
 from tests.support.build.transformations import by_time, numbered

@@ -30,7 +30,8 @@ from pathlib import Path
 command = import_module("raft_dissect.commands." + sys.argv[1])
 command.import_all(command._IMPORTED_LATER)
 loaded = dict(sys.modules)
-stages = "util.addresses values streams cluster clients diagnosis events content results report anonymous recorder".split()
+stages = "util.addresses values streams cluster clients diagnosis events content results report".split()
+stages += ["anonymous", "recorder"]
 missing = set()
 for name, module in loaded.items():
     if name.startswith(tuple(f"raft_dissect.{stage}" for stage in stages)):

@@ -14,7 +14,6 @@ from raft_dissect.diagnosis.words import capital
 from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.bounded import put_newest
 from raft_dissect.values.steady import STEADY_FIELDS
-from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Hashable
