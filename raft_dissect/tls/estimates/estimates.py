@@ -104,7 +104,7 @@ def _usual_interval(links: Iterable[EncryptedLink]) -> tuple[int | None, int]:
     sums = [0, *accumulate(intervals)]
     best, begin, end, high = 0, 0, 0, 0
     while high < len(intervals):  # visits each group of equal intervals that no other group contains
-        low = bisect_left(intervals, intervals[high], key=_longest_equal)
+        low = bisect_left(intervals, float(intervals[high]), key=_longest_equal)
         high = bisect_right(intervals, _longest_equal(intervals[low]))
         if sums[high] - sums[low] > best and high - low >= _MIN_INTERVALS:
             best, begin, end = sums[high] - sums[low], low, high
