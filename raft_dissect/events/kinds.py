@@ -161,10 +161,9 @@ KINDS: dict[str, Kind] = {
     ),
     "follower_returned": Kind("a silent follower responds again", "{follower} responds again after {seconds}", "good"),
     "server_missing": Kind(
-        "a server has been down for two seconds (if never seen alive, ten; `--process` alone then says "
-        "`unresponsive` after two), unreachable for seven, or otherwise missing for four, and longer with slow "
-        "timers; a leader that hung for two seconds and was replaced is reported when it resumes; in readable "
-        "traffic, a hung follower is `follower_silent` instead",
+        "a server has been down for two seconds (ten if it was never seen alive), unreachable for seven, or otherwise "
+        "missing for four, and longer with slow timers; a leader that hung for two seconds and was replaced is "
+        "reported when it resumes; in readable traffic, a hung follower is `follower_silent` instead",
         _missing,
         "problem",
         topics=("logs", "network"),

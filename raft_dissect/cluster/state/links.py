@@ -177,7 +177,7 @@ def blocked_links(
     for outage in found:
         until = outage.ended or evidence.end
         rejected = next((failure for failure in outage.failures if failure.kind == "rejected"), None)
-        is_brief = until.time_ns - outage.first.time_ns < _least_ns(outage, found)
+        is_brief = until.time_ns - outage.first.time_ns < _least_ns(outage, found, evidence)
         # Random loss, or a wait for the receiver's window, explains two failed attempts.
         is_brief |= outage.ended is not None and _failed_attempts(outage) < thresholds.MIN_REFUSALS
         if not outage.is_up or not evidence.sees_tcp or (rejected is None and outage.receiver in stuck):
@@ -209,11 +209,18 @@ def _failed_attempts(outage: Outage) -> int:
     return sum(failure.times - (failure.ended is not None) for failure in outage.failures)
 
 
-def _least_ns(outage: Outage, others: Iterable[Outage]) -> int:
-    """Return how long a link must fail to count as blocked. Random loss rarely stalls both directions at once."""
+def _least_ns(outage: Outage, others: Iterable[Outage], evidence: Evidence) -> int:
+    """Return how long a link must fail to count as blocked.
+
+    Random loss rarely stalls both directions at once, but it does stall one connection while others work.
+    """
     reverse = (other for other in others if other[:2] == (outage.receiver, outage.sender) and other.is_up)
     is_mutual = any(other.overlaps(outage.first.time_ns, outage.last.time_ns) for other in reverse)
-    return thresholds.GONE_NS if is_mutual else thresholds.BLOCKED_NS
+    if is_mutual:
+        return thresholds.GONE_NS
+    served = evidence.at_port(outage.receiver, "served", outage.sender)
+    is_passable = served.within(outage.first.time_ns + thresholds.IN_FLIGHT_NS, outage.last.time_ns) is not None
+    return thresholds.LOSSY_STALL_NS if is_passable and _kind(outage, evidence) == "blocked" else thresholds.BLOCKED_NS
 
 
 def _raft_flows(outage: Outage, evidence: Evidence) -> bool:

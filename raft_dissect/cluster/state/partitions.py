@@ -92,7 +92,8 @@ def _without_leader(
         since_ns = fault.place.time_ns + thresholds.TOGETHER_NS
         is_answered = any(evidence.raft_from(other, after.leader).first_from(since_ns) for other in others)
         longest_timeout = facts.election_timeout_bounds[1] or facts.election_timeout_seconds
-        stays = after.last.time_ns - since_ns > 2e9 * longest_timeout
+        # A former leader's last requests are retransmitted, so the first one in a late capture proves nothing.
+        stays = after.last.time_ns - max(since_ns, after.first.time_ns) > 2e9 * longest_timeout
         return (ends - {after.leader}).pop() if is_answered or stays else None
     if before is not None and leads and before.leader in ends:
         return (ends - {before.leader}).pop() if _kept_its_quorum(before, fault, evidence) else before.leader
