@@ -18,8 +18,6 @@ BLOCKED_NS = 3 * SECOND_NS
 """Linux has retransmitted four times after this long, so a link that delivered nothing is blocked."""
 BACKOFF_NS = 14 * SECOND_NS
 """After an outage, TCP retransmits within this time, unless go-dqlite's 30 s user timeout has closed the connection."""
-USER_TIMEOUT_NS = 30 * SECOND_NS
-"""go-dqlite abandons a dead connection after this long. Only then does a server connect from a new address."""
 STARTING_NS = 15 * SECOND_NS
 """On a busy host, a restarted server can take this long to load its log and to connect to the leader."""
 LOSSY_STALL_NS = 15 * SECOND_NS

@@ -23,19 +23,13 @@ def absence_ns(absence: Absence, facts: ClusterFacts) -> int:
     Linux retransmits after 0.2, 0.6, 1.4 and 3 seconds, and only the last attempt shows whether the other host is up.
     """
     following_ns = facts.timing.following_ns
-    if _may_run_elsewhere(absence, facts) and facts.sees_tcp:
+    if _may_run_elsewhere(absence, facts):
         return facts.timing.reconnect_ns
     if absence.kind == "down" or is_hang_of_replaced_leader(absence, facts):
         return following_ns
     if absence.kind == "gone" and absence.ended is None:
         return facts.timing.campaign_ns  # a server behind a firewall looks unreachable until it requests votes
     return max(2 * following_ns, thresholds.LOSSY_STALL_NS * _may_be_packet_loss(absence, facts))
-
-
-def certain_part(absence: Absence, facts: ClusterFacts) -> Absence:
-    """Return an absence without a cause that system calls alone confirm only much later; a finding then names it."""
-    is_open = _may_run_elsewhere(absence, facts) and not facts.sees_tcp
-    return absence._replace(kind="unresponsive", causes=("address_changed", "process_down")) if is_open else absence
 
 
 def return_ns(absence: Absence, facts: ClusterFacts) -> int:
@@ -61,8 +55,6 @@ def finding_ns(finding: Finding, facts: ClusterFacts) -> int:
         return facts.timing.campaign_ns - thresholds.GONE_NS  # as for its absence, which is that old at first
     own = (absence for absence in facts.absences if absence.server in finding.servers)
     if finding.kind in ("server_down", "peers_down") and any(_may_run_elsewhere(absence, facts) for absence in own):
-        if finding.kind == "server_down" and not facts.sees_tcp:
-            return thresholds.USER_TIMEOUT_NS + facts.timing.campaign_ns  # no MAC address shows a failover sooner
         return facts.timing.reconnect_ns - thresholds.JUST_NOW_NS  # as for its absence
     if finding.kind == "partition" and not _blocks_new_connections(finding, facts):
         return facts.timing.reconnect_ns  # until then, a firewall that has lost its state looks the same

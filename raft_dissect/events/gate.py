@@ -93,7 +93,7 @@ class Gate:
             closed = self._closed.get(key, Place(0, 0))
             is_new = key not in self._absences and (absence.ended is None or absence.begun >= closed)
             if is_new and absence in confirmed and not _is_silent_follower(absence, facts):
-                self._absences[key] = confirmation.certain_part(absence, facts)._replace(
+                self._absences[key] = absence._replace(
                     begun=max(absence.begun, closed), place=max(absence.place, closed)
                 )
                 yield ClusterEvent(_MISSING, self._absences[key].place, self._absences[key], cluster)

@@ -168,11 +168,10 @@ class _Server:
     def _is_own_port(self, refusal: Unreached) -> bool:
         """Whether another host at the server's address would probably have shown.
 
-        System calls show no MAC addresses. They show such a conflict only to a server that keeps reconnecting, and
-        whose vote the other would request. The occasional attempts of a follower's application prove neither.
+        System calls show no MAC addresses, and the server's own connections fail before they reach a process. But a
+        conflict over one follower's address would not explain why there is no leader.
         """
-        leader = self._facts.acting_leader(refusal.last.time_ns)
-        return self._evidence.sees_tcp or leader is None or leader.leader in (refusal.sender, refusal.receiver)
+        return self._evidence.sees_tcp or self._facts.acting_leader(refusal.last.time_ns) is None
 
     @cached_property
     def _exits(self) -> dict[SilentPeriod, Place]:
