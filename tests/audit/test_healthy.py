@@ -85,6 +85,13 @@ def test_real_captures_show_known_defects_and_no_other_violation(file: str) -> N
         ("s1-hostnames-cowsql-0.22.1.pcap", "by server, 400 ms apart"),
         # The candidate's request is framed only after the response that has its term.
         ("s3-cowsql-0.22.1.pcap", "behind the handshakes"),
+        # Responses that were queued before the capture arrive on a new connection.
+        ("s7-cowsql-0.22.1-nopv.pcap", "from 1/51"),
+        ("s4-ipv6-cowsql-0.22.1.pcap", "without 5%, 0"),
+        # The leader that sends TimeoutNow is not identified yet.
+        ("s9-canon0.18.1+cowsql0.22.1.pcap", "from 2/51"),
+        # A leader is elected by servers whose votes the capture point cannot see.
+        ("s7-cowsql-0.22.1-nopv.pcap", "at 10.77.77.1"),
         # One of each family: elections, transfers, and a snapshot.
         ("s7-stall-canon-0.18.1.pcap", "from 18/51"),
         ("s7-stall-canon-0.18.1.pcap", "without 5%, 2"),

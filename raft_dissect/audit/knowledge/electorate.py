@@ -199,12 +199,17 @@ class Electorate:
             return known, 0
         requests = round_.requests.values()
         if known is not None and round_.candidate in known.ids and known.ids.issuperset(map(_voter_of, requests)):
-            return known, 0
+            return None if self._has_others(known.ids, 0) else (known, 0)
         asked = {request.voter for request in requests if request.voter is not None}
         silent = len({request.coverage.stream.destination for request in requests if request.voter is None})
         ids = self.polled(index) | asked | {round_.candidate}
         silent = max(0, min(silent, 1 + len(asked) + silent - len(ids)))
-        return (VoterSet(ids, "requests"), silent) if len(ids) + silent >= _MIN_POLLED else None
+        is_usable = len(ids) + silent >= _MIN_POLLED and not self._has_others(ids, silent)
+        return (VoterSet(ids, "requests"), silent) if is_usable else None
+
+    def _has_others(self, ids: frozenset[int], silent: int) -> bool:
+        """Whether further servers took part in any election, so that they may have voted outside the capture."""
+        return len({server for poll in self._polls for server in poll.askers} - ids) > silent
 
     def is_voter(self, server: int, index: int) -> bool:
         """Whether a configuration or a vote request proves that the server votes at `index`."""

@@ -285,7 +285,9 @@ class CandidateRules(Group):
         leadership = knowledge.leader_terms.first(term)
         if leadership is None:
             sure = _is_first_election(request) or self._had_no_winner(request)
-            if sure or knowledge.connections.is_clean:
+            if not sure and knowledge.connections.unidentified():
+                self.judge.skip(DISRUPTS, "unknown_server")
+            elif sure or knowledge.connections.is_clean:
                 why = f" with disrupt_leader, although term {term} had no leader to send it TimeoutNow"
                 self._report(DISRUPTS, request, why, sure=sure)
             else:

@@ -248,8 +248,8 @@ class UnsolicitedRules(Group):
             return "forgotten"
         if knowledge.votes.has_truncated_request(candidate, voter):
             return "cut_short"
-        if not self._are_whole(candidate, voter) and not step.coverage.from_start:
-            return "begun_midway"
+        if not self._are_whole(candidate, voter):
+            return "begun_midway"  # even a new connection can carry the queued responses to earlier requests
         first = min((coverage.first for coverage in incoming), default=step.place)
         return knowledge.connections.missing_since(candidate, voter, first, step.place)
 
