@@ -258,7 +258,7 @@ class Progress:
         self.match = -1
         self.sent_ns = -1
         self.waive_responses()
-        if self.catch_ups:
+        if self.catch_ups and self.catch_ups[-1].term != term:  # a rejection can be framed before its request
             self.catch_ups[-1].over = True
         if self.log.term != term:
             self.log.begin(term)
