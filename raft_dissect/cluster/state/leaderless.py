@@ -101,6 +101,8 @@ class _Periods:
         facts, evidence = self._facts, self._evidence
         members = quorum(facts, gap.last)
         stopped = tuple(absence for absence in members.missing if absence.evidence in ("refused", "exited"))
+        if _may_lead_alone(facts, members, gap):
+            return False
         if members.is_known and members._replace(missing=stopped).lacking:
             return True  # a refusal is a response, so no fault at the capture point can explain it
         if _no_connected_quorum(facts, members, gap, evidence):
@@ -110,6 +112,19 @@ class _Periods:
         if not (members.all_vote and members.lacking) and not _is_witnessed(facts, gap, evidence):
             return False
         return _lacks_voters(facts, members, gap) if members.surplus_voters < 0 else _has_voters(facts, members, gap)
+
+
+def _may_lead_alone(facts: ClusterFacts, members: Quorum, gap: Leaderless) -> bool:
+    """Whether the leader of two voters may have demoted the one that stopped, which needs no message.
+
+    Otherwise it would keep connecting to that voter, first with heartbeats and then with vote requests.
+    """
+    leader = facts.leader_at(gap.first)
+    if leader is None or len(members.voters) != 2 or [found.kind for found in members.missing] != ["down"]:
+        return False
+    tried = sum(lost.times for lost in facts.unreached if lost.sender == leader.leader and lost.last > gap.first)
+    rounds = (gap.last.time_ns - gap.first.time_ns) // facts.timing.campaign_ns
+    return leader.leader == facts.vantage != members.missing[0].server and tried < rounds
 
 
 def _since_sole_voter_stopped(facts: ClusterFacts, gap: Leaderless) -> Leaderless:
