@@ -111,3 +111,9 @@ def test_a_candidate_whose_connections_are_all_reset_between_two_rounds_is_not_c
     found = findings(TEST_DATA / "reported" / "cloned-address.inside.pcapng.xz")
     assert "server_down" not in found
     assert "does not respond at its address" in found["server_unresponsive"]["text"]
+
+
+def test_a_server_that_connects_from_another_address_may_have_moved_there():
+    """Without packets, the move is not proven: the old address could also be behind a firewall."""
+    (capture,) = (TEST_DATA / "drills").glob("10515-*/at1.process.whole.*")
+    assert "It may have moved to 10.77.0.102." in " ".join(run("report", "--short", str(capture)).out.split())

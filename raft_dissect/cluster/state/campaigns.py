@@ -8,7 +8,7 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.causes import Episode, attempts
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, Leadership, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
@@ -21,7 +21,7 @@ def campaigning(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> It
     if leader is None or leader.leader == name or leader.ended_by != "capture_end":
         return
     rounds = _latest_rounds(name, leader, facts)
-    if not rounds or not _is_ongoing(name, rounds[0], rounds[-1], evidence):
+    if not rounds or not _is_ongoing(name, rounds, evidence):
         return
     first, heartbeats = rounds[0], evidence.raft_from(leader.leader, name)
     # Only a capture at the leader shows this server's responses. Elsewhere, one lost heartbeat or a restart explains a
@@ -66,13 +66,15 @@ def _latest_rounds(name: ServerName, leader: Leadership, facts: ClusterFacts) ->
     return rounds[::-1]
 
 
-def _is_ongoing(name: ServerName, first: Place, last: Place, evidence: Evidence) -> bool:
+def _is_ongoing(name: ServerName, rounds: Sequence[Place], evidence: Evidence) -> bool:
     """Whether a series of vote requests lasts until the end of the capture, with no other traffic from the server."""
-    end_ns, sent = evidence.end.time_ns, evidence.raft_from(name)
+    first, last, end_ns, sent = rounds[0], rounds[-1], evidence.end.time_ns, evidence.raft_from(name)
     # A process that wakes up asks for votes just before it responds again.
     if end_ns - last.time_ns > evidence.timing.campaign_ns or end_ns - first.time_ns < evidence.timing.hung_ns:
         return False
     was_following = sent.sustained_from(last.time_ns - evidence.timing.hung_ns, evidence.timing.hung_ns) is not None
+    # With a short election timeout, the requests alone are as frequent as a follower's responses.
+    was_following &= last.time_ns - first.time_ns > len(rounds) * evidence.timing.pause_ns or len(rounds) == 1
     return not was_following and sent.first_from(last.time_ns + thresholds.TOGETHER_NS) is None
 
 
