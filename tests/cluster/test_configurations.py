@@ -261,3 +261,11 @@ def test_json_and_csv_agree_with_the_facts(committed: bool | None) -> None:
             "" if committed is None else str(committed).lower(),
             str(frame or ""),
         )
+
+
+def test_an_old_configuration_before_an_unreadable_one_is_not_in_force() -> None:
+    """A leader resends its whole log, and the capture has lost the content of the later change."""
+    term, type_, data = change(1, FOUR)
+    script = elect(Script(), 1, 2).at(100)
+    append(script, 1, 2, 2, (1, 1), change(1, THREE), (term, type_, bytes(len(data))), commit=3)
+    assert script.facts().configuration is None

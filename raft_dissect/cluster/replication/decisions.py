@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.util.bounded import trim
+from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -22,11 +23,19 @@ _MAX_DECIDED = 4096
 
 
 def configurations_of(message: Message) -> Iterator[tuple[int, int, tuple[wire.ConfigurationServer, ...]]]:
-    """Yield (index, term, servers) for each configuration entry in an AppendEntries message."""
-    for number in sorted(message.changes):
-        servers = message.change(number)
-        if servers is not None and number < len(message.entries):
-            yield message.fields["prev_log_index"] + 1 + number, message.entries[number].term, servers
+    """Yield (index, term, servers) for each configuration entry in an AppendEntries message.
+
+    Configurations before an unreadable one are omitted, because the last of them would seem to be in force.
+    """
+    found: list[tuple[int, int, tuple[wire.ConfigurationServer, ...]]] = []
+    for number, entry in enumerate(message.entries):
+        if entry.type != table.CHANGE:
+            continue
+        if (servers := message.change(number)) is None:
+            found.clear()
+        else:
+            found.append((message.fields["prev_log_index"] + 1 + number, entry.term, servers))
+    yield from found
 
 
 class Decisions:
