@@ -16,7 +16,7 @@ from tests.drills.scene import Scene
 from tests.drills.score import Judged, passes, tables
 from tests.drills.truth import FILE_NAME, Truth
 from tests.drills.verdict import judge
-from tests.drills.views import extract
+from tests.drills.views import extract, random_arrivals
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -26,15 +26,24 @@ if TYPE_CHECKING:
     from tests.drills.verdict import Verdict
 
 
-def judge_all(folders: Sequence[Path], *, keep: Path | None, jobs: int, with_members: bool) -> int:
-    """Each folder is a batch. Returns the exit code: 1 if the pooled result misses a threshold."""
+def judge_all(
+    folders: Sequence[Path], *, keep: Path | None, jobs: int, with_members: bool, arrivals: int | None = None
+) -> int:
+    """Each folder is a batch. Returns the exit code: 1 if the pooled result misses a threshold.
+
+    `arrivals` is the seed of random views, which then replace the recorded ones.
+    """
     recordings = {path.parent: folder for folder in folders for path in sorted(folder.rglob(FILE_NAME))}
     if not recordings:
         sys.exit("no recordings found")
     if keep:
         keep.mkdir(parents=True, exist_ok=True)
     truths = {recording: Truth.load(recording) for recording in recordings}
-    tasks = [(recording, truth, view) for recording, truth in truths.items() for view in truth.views]
+    tasks = [
+        (recording, truth, view)
+        for recording, truth in truths.items()
+        for view in (truth.views if arrivals is None else random_arrivals(truth, arrivals))
+    ]
     judged = []
     with ExitStack() as stack:
         map_ = stack.enter_context(ProcessPoolExecutor(jobs)).map if jobs > 1 else map

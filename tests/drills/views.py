@@ -4,16 +4,29 @@ from __future__ import annotations
 
 import gzip
 import lzma
+import random
 import struct
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.drills.truth import View
+    from tests.drills.truth import Truth, View
 
 _FILE_HEADER = 24
 _RECORD = struct.Struct("<IIII")
+_VISIT_SECONDS = 8, 35
+
+
+def random_arrivals(truth: Truth, seed: int) -> list[View]:
+    """A short tcpdump view at each member, from a random moment on. No member list was saved at that moment."""
+    chance, views = random.Random(f"{seed} {truth.seed}"), []
+    for whole in (view for view in truth.views if (view.source, view.window) == ("wire", "whole")):
+        seconds = min(chance.uniform(*_VISIT_SECONDS), whole.end - whole.begin)
+        begin = chance.uniform(whole.begin, whole.end - seconds)
+        views.append(replace(whole, window=f"arrival{seed}", begin=begin, end=begin + seconds, member_list=""))
+    return views
 
 
 def extract(recording: Path, view: View, folder: Path) -> tuple[Path, float | None]:
