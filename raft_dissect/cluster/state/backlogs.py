@@ -89,7 +89,8 @@ def _long_message(
     recently_ns = end_ns - (_IN_TRANSIT_NS if connection.is_synthesized else facts.timing.following_ns)
     if connection.end is not None or connection.sent.last_ns < recently_ns:
         return None
-    if run is not None and run.last_ns >= recently_ns:
+    # With slow timers, the idle time after a short message can be as long as a transfer.
+    if run is not None and run.last_ns >= max(recently_ns, run.first.time_ns + thresholds.TOGETHER_NS):
         return Backlog(receiver, leader, "transfer", run.first, bytes=run.bytes)
     if facts.estimated:
         return None
