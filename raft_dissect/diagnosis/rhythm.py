@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.campaigns import is_ignored
+from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.network import HIGH_MEDIAN_RTT_SECONDS, MIN_RTT_SAMPLES, high_round_trip
 from raft_dissect.diagnosis.words import seconds_between, server
@@ -129,7 +130,7 @@ def ignored_candidates(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
         if len(rounds) < _MIN_CAMPAIGNS:
             continue
         yield Finding.of(
-            severity="warning",
+            severity="note" if _is_spare(name, leader.leader, facts, evidence) else "warning",
             kind="former_member",
             description=Description(
                 f"{server(name)} seems unaware that it is no longer a voter",
@@ -144,3 +145,12 @@ def ignored_candidates(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
             servers=(name,),
             evidence=rounds,
         )
+
+
+def _is_spare(name: ServerName, leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether a server was only demoted, which is routine. The leader keeps checking that its spares are online."""
+    since_ns = evidence.end.time_ns - _RECENT_NS
+    ends = (end for route in evidence.routes(name, leader) for end in route.ended(since_ns))
+    is_checked = any(end.by_client and end.place.time_ns >= since_ns for end in ends)
+    has_run = all(absence.server != name for absence in facts.absences)
+    return name in quorum(facts, evidence.end).others or (is_checked and has_run)

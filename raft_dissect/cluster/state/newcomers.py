@@ -24,7 +24,7 @@ def newcomers(facts: ClusterFacts, evidence: Evidence) -> Iterator[tuple[ServerN
         responded = evidence.raft_from(name).first_from(0)
         if responded is not None and responded.time_ns > established_ns:
             first = evidence.raft_from(leader.leader, name).first_from(0)
-            if first is not None and first.time_ns > established_ns:
+            if first is not None and first.time_ns > leader.first.time_ns + facts.timing.pause_ns:
                 yield name, first
     if facts.vantage is not None and facts.vantage not in tried and _was_spare(facts.vantage, facts, evidence):
         yield facts.vantage, leader.first
