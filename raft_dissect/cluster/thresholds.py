@@ -24,6 +24,10 @@ LOSSY_STALL_NS = 15 * SECOND_NS
 """Random loss can stall a connection for this long. At 25 % loss, six retransmissions in a row are sometimes lost."""
 VANISHED_NS = 17 * SECOND_NS
 """A host with open connections sends a packet at least this often, because Go's TCP keep-alive period is 15 s."""
+NEIGHBOUR_NS = 60 * SECOND_NS
+"""Linux verifies a neighbour's MAC address within this time. Until then, each peer may have a different one."""
+STABLE_NS = 10 * SECOND_NS
+"""How long a server must stay up after its start or an outage before it counts as healthy."""
 FAILING_NS = 5 * SECOND_NS
 """Write failures that last this long are more than a brief retry by a client."""
 STALE_NS = 10 * SECOND_NS

@@ -28,8 +28,6 @@ if TYPE_CHECKING:
 _MIN_CHANGES = 2
 """Minimum number of MAC address changes that indicates a conflict. A single change may mean that the server moved."""
 _LOST = ("unanswered", "unacknowledged", "unresolved", "unreachable")
-_SETTLED_NS = 60 * thresholds.TOGETHER_NS
-"""Linux verifies a neighbour's address within this time, so a conflict that is quiet for longer is over."""
 
 
 def rebindings(facts: ClusterFacts, evidence: Evidence) -> tuple[Rebinding, ...]:
@@ -84,7 +82,7 @@ class _Address:
             first = next((place for place in suspect if self._broke_connections(place)), None)
         if first is None and (back is not None or not suspect):
             return None
-        is_settled = back is not None and evidence.end.time_ns - last.time_ns > _SETTLED_NS
+        is_settled = back is not None and evidence.end.time_ns - last.time_ns > thresholds.NEIGHBOUR_NS
         successor = next(map(evidence.directory.on, self._other_hosts(claims[0].mac)), None)
         # The server's own host sees no failed attempts, because they go to the new holder of the address.
         has_left = successor == self._name and evidence.end.time_ns - last.time_ns > evidence.timing.reconnect_ns
@@ -140,7 +138,7 @@ class _Address:
             return None
         # Each peer has its own neighbour table, so the conflict lasts until the server reaches all of them.
         is_over = all(lost.last.time_ns <= period[1] + thresholds.RETRY_NS for lost in timeouts)
-        is_over &= not is_proven or evidence.end.time_ns - period[1] > _SETTLED_NS
+        is_over &= not is_proven or evidence.end.time_ns - period[1] > thresholds.NEIGHBOUR_NS
         return self._period(own[0].place, back if is_over else None)._replace(
             basis="two_macs", is_proven=is_proven, macs=(sending.mac, receiving.mac)
         )
@@ -156,7 +154,9 @@ class _Address:
         holders = [host for host, known in macs.items() if known == mac]
         # A gateway, ipvlan or proxy ARP gives all peers one MAC address. Then only the observer has another.
         is_local = any(map(evidence.source_claims, holders))
-        if len(holders) != 1 or len(set(macs.values()) - {mac}) < (1 if is_local else 2):
+        visitors = (str(host) for host, _, _ in evidence.visits if _subnet(str(host)) == _subnet(self._host))
+        others = {*macs.values(), *(claim.mac for host in visitors for claim in evidence.source_claims(host))} - {mac}
+        if len(holders) != 1 or len(others) < (1 if is_local else 2):
             return None
         holder = evidence.directory.on(holders[0])
         return self._period(refusals[0].place)._replace(basis="peer_mac", is_proven=True, macs=(mac,), holder=holder)
@@ -261,7 +261,7 @@ class _Address:
     def _may_linger(self, failures: Sequence[Unreached], confirmed_ns: int) -> bool:
         """Whether the host's packets may come from the open sockets of a removed IPv6 address."""
         evidence = self._evidence
-        if ":" not in self._host or not any(failure.alive for failure in failures):
+        if ":" not in self._host or not any(lost.alive or self._is_active(self._host, lost.place) for lost in failures):
             return False
         others = (host for claim in self._claims[-1:] for host in evidence.hosts_at(claim.mac) if host != self._host)
         firsts = (

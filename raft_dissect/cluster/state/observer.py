@@ -37,16 +37,17 @@ _Period = tuple[int, int]
 def capture_point(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
     """Return the server at which the capture was taken; None if it was taken elsewhere, or if that is unknown.
 
-    A switch floods the packets for a vanished leader, which is then common to all captured traffic. A capture taken at
-    the leader would show messages to several followers, and the leader's host would not be silent.
+    A switch floods the packets for a vanished host, which is then common to all captured traffic. A capture taken at
+    that host would show its earlier exchanges with several peers, and the host would not be silent.
     """
     name = evidence.vantage
     failures = [failure for failure in facts.unreached if failure.receiver == name]
-    if name is None or not failures or evidence.lifecycle or all(led.leader != name for led in facts.leaders):
+    if name is None or not failures or evidence.lifecycle or any(name in found.servers for found in facts.rebindings):
         return name
-    followers = {link.receiver for link in evidence.links(name) if link.sender == name}
+    peers = {link.receiver for link in evidence.links(name) if link.sender == name}
+    peers = peers or {client for client, to, route in evidence.contacts if to == name and route.timelines("served")}
     is_silent = evidence.packets(name).first_from(failures[0].place.time_ns + thresholds.IN_FLIGHT_NS) is None
-    is_flooded = is_silent and len(followers) == 1 and any(failure.sender not in followers for failure in failures)
+    is_flooded = is_silent and len(peers) <= 1 and any(failure.sender not in peers for failure in failures)
     return None if is_flooded else name
 
 
@@ -214,7 +215,7 @@ class Observers:
         for outage in sorted(outages, key=lambda outage: outage.first):
             if signs.within(first_ns, min(outage.first.time_ns - 1, last_ns)):
                 return True
-            first_ns = NEVER_NS if outage.ended is None else max(first_ns, outage.ended.time_ns + thresholds.RETRY_NS)
+            first_ns = max(first_ns, _all_back_ns(outage, episode))
         return signs.within(first_ns, last_ns) is not None
 
     def _may_have_moved(self, observer: ServerName, episode: Episode) -> bool:
@@ -237,6 +238,14 @@ class Observers:
             for host, listener, sent in evidence.requests_from_undialled()
             if listener != evidence.vantage and (last := sent.last_until(evidence.end.time_ns))
         ]
+
+
+def _all_back_ns(outage: Outage, episode: Episode) -> int:
+    """Return when all peers would be back, had an outage been the observer's. Backoff lasts as long as the fault."""
+    if outage.ended is None:
+        return NEVER_NS
+    backoff_ns = min(outage.ended.time_ns - min(outage.first, episode.begun).time_ns, thresholds.NEIGHBOUR_NS)
+    return outage.ended.time_ns + max(backoff_ns, thresholds.RETRY_NS)
 
 
 def _drew_an_error(outage: Outage) -> bool:
