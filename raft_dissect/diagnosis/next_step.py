@@ -95,7 +95,8 @@ def _inferred_steps(facts: ClusterFacts, health: Health, findings: Sequence[Find
             return (Step("", bring_back(members)),)
         return tuple(Step(KINDS[finding.kind].headline, finding.action) for finding in lasting[:1])
     if any(KINDS[finding.kind].subject == "peers" for finding in lasting):
-        return (Step(lasting[0].summary if health.leader else "", lasting[0].action),) if facts.link_faults else ()
+        step = Step(lasting[0].summary if health.leader else "", lasting[0].action)
+        return (step,) if facts.link_faults or health.state in ("healthy", "degraded") else ()
     steps = [*_faults(facts, members, lasting, findings), *(_slow_writes(findings) if health.leader else ())]
     return tuple(dict.fromkeys(steps))
 

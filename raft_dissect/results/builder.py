@@ -9,7 +9,7 @@ from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.cluster.encrypted.discovery import EncryptedClusters
 from raft_dissect.cluster.network.evidence import Evidence, topology
 from raft_dissect.cluster.servers.directory import Directory, hosts_of
-from raft_dissect.cluster.state.hosts import with_hosts, with_unstable
+from raft_dissect.cluster.state.hosts import with_disconnected, with_hosts
 from raft_dissect.cluster.state.writes import with_host_doubts, with_writes
 from raft_dissect.content.writes import Samples
 from raft_dissect.diagnosis import diagnose
@@ -131,7 +131,7 @@ def _inspected(
         observed_by = [*observed_by, _without_raft(added, observations, end_ns)]
         kept[-1] = with_writes(added, observed_by[-1], ())
     for number, (facts, evidence) in enumerate(zip(kept, observed_by, strict=False)):
-        kept[number] = facts and with_unstable(with_host_doubts(facts, evidence), evidence)
+        kept[number] = facts and with_disconnected(with_host_doubts(facts, evidence), evidence)
     return kept, [evidence for evidence, facts in zip(observed_by, kept, strict=False) if facts]
 
 

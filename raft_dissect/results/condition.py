@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.facts import Leaderless
-from raft_dissect.cluster.state.health import health
+from raft_dissect.cluster.state.health import health, is_unstable
 from raft_dissect.cluster.state.hosts import (
     has_responding_quorum,
     lacks_address,
@@ -264,7 +264,7 @@ def _unsure(facts: ClusterFacts, found: Health, known: Condition, leader: Server
     is_promoting = bool(facts.hosts) and len(found.members.voters) == 1 < len(found.members.others)
     if is_promoting and facts.write_doubt is None and found.state != "unknown":
         return _without_promotions(known, found.members)
-    if (doubt := _doubt(facts, leader, follower)) is not None:
+    if (doubt := _doubt(facts, found.members, leader, follower)) is not None:
         return known._replace(
             state="unknown", reason=f"{subject}, but {doubt.fault}", next_step=doubt.action, has_doubts=True
         )
@@ -274,7 +274,7 @@ def _unsure(facts: ClusterFacts, found: Health, known: Condition, leader: Server
     return None
 
 
-def _doubt(facts: ClusterFacts, leader: ServerName, follower: ServerName | None) -> Step | None:
+def _doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follower: ServerName | None) -> Step | None:
     """Return the first sign of trouble that is too weak for a finding."""
     doubt, proven = facts.write_doubt, {backlog.follower for backlog in facts.backlogs}
     if doubt is not None and not (doubt.kind == "behind" and doubt.server in proven):
@@ -282,7 +282,7 @@ def _doubt(facts: ClusterFacts, leader: ServerName, follower: ServerName | None)
     for view in facts.hosts:
         if view.server in (follower, *voters_of(facts)) and (young := recent_start(view)) is not None:
             return young
-    unstable = facts.hosts[0].unstable if facts.hosts else ()
+    unstable = [name for name in members.voters if is_unstable(facts, name)]
     if not unstable:
         return None
     return Step(

@@ -118,3 +118,8 @@ def test_lost_segments_from_one_peer_do_not_hide_that_another_ignores_vote_reque
     """The leader is partitioned, and follower 10.77.0.3 is stopped. The capture is from the third voter."""
     (facts,) = analyze(OBSERVER / "partition-and-hang.wire.pcap.xz").all_clusters
     assert [(absence.server, absence.kind) for absence in facts.absences] == [("10.77.0.3", "unresponsive")]
+
+
+def test_a_server_that_has_lost_contact_with_all_peers_does_not_report_a_healthy_cluster():
+    (capture,) = (TEST_DATA / "drills").glob("13052-*/at3.process.whole.*")
+    assert json.loads(run("health", "--json", str(capture)).out)["state"] != "healthy"

@@ -137,3 +137,27 @@ def test_an_outage_does_not_begin_with_a_connection_that_the_peers_exit_closed()
     script = beat(Script(), 0, 3000, 2, 3).at(3000).kill(1)
     found = facts(script, *refusals(3200, 6000, by=[1], to=3), *refusals(11_000, 15_000, by=[2]))
     assert (2, "down", 11_000, None) in missing(found)
+
+
+def restarted(path, *kills, until):
+    """Server 2 is down for two seconds after each kill."""
+    script, since, attempts = Script(), 0, []
+    for kill in kills:
+        back = min(kill + 2000, until)
+        without_server_2(beat(script, since, kill, 2, 3).at(kill).kill(2), kill, back)
+        since, attempts = back, [*attempts, *range(kill + 200, back, 500)]
+    return written(path, beat(script, since, until, 2, 3), *refused(*attempts))
+
+
+@pytest.mark.parametrize(
+    ("kills", "until", "state"),
+    [
+        ([3000], 8000, "healthy"),
+        ([3000], 3600, "unknown"),
+        ([3000, 8000], 13_000, "unknown"),
+        ([3000, 8000], 21_000, "healthy"),
+    ],
+)
+def test_a_voter_that_has_just_stopped_or_restarted_twice_is_not_healthy(tmp_path, kills, until, state):
+    file = restarted(tmp_path / "restarts.pcap", *kills, until=until)
+    assert json.loads(run("health", "--json", file).out)["state"] == state

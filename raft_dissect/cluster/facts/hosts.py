@@ -40,8 +40,8 @@ class HostView(NamedTuple):
     attempts: Attempts = Attempts()
     transfer_from: ServerName | None = None
     """The peer whose long message to the local voter or stand-by is still in transit. Heartbeats queue behind it."""
-    unstable: tuple[ServerName, ...] = ()
-    """The voters that were down, refused a connection or closed one to the leader in the last few seconds."""
+    disconnected: tuple[ServerName, ...] = ()
+    """The servers that closed a connection to the leader in the last few seconds."""
     young_seconds: float | None = None
     """The age of the local server's process, if it is so young that it may be between two restarts of a loop."""
 

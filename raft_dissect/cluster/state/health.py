@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
-from raft_dissect.cluster.thresholds import JUST_NOW_NS
+from raft_dissect.cluster.thresholds import JUST_NOW_NS, STABLE_NS, STARTING_NS
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -95,6 +96,22 @@ def follows(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
         return False
     asked = next((election for election in reversed(facts.elections) if election.candidate == name), None)
     return asked is None or asked.place <= leader.first or seen.time_ns - asked.place.time_ns > JUST_NOW_NS
+
+
+def is_unstable(facts: ClusterFacts, name: ServerName) -> bool:
+    """Whether a server may be in a restart loop, or has just stopped.
+
+    A check of the hosts can wait, so one recent outage is enough. A capture often ends soon after a planned restart.
+    """
+    since = Place((facts.end or Place(0, 0)).time_ns - STABLE_NS, 0)
+    returns = [found.ended for found in facts.absences if found.server == name and found.kind == "down" and found.ended]
+    refusals = [lost.last for lost in facts.unreached if (lost.receiver, lost.kind) == (name, "refused")]
+    if facts.hosts:
+        return name in facts.hosts[0].disconnected or any(place > since for place in (*returns, *refusals))
+    is_repeated = any(
+        last > since and last.time_ns - before.time_ns < STARTING_NS for before, last in pairwise(returns)
+    )
+    return is_repeated or any(place > (facts.last_seen(name) or since) for place in refusals)
 
 
 def is_behind(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:

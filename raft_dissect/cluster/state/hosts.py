@@ -14,6 +14,7 @@ from raft_dissect.cluster.facts.hosts import Attempts, HostView, ListedServer
 from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.rosters import roster_of
+from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.util.addresses import canonical, is_literal, split
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import SECOND_NS
@@ -38,8 +39,6 @@ _ATTEMPTS = ("unanswered", "unacknowledged", "rejected", "refused", "unresolved"
 _RECENT_NS = 15 * SECOND_NS
 """An abandoned connection attempt is reported several seconds late."""
 _SHORT_NS = 3 * SECOND_NS
-_STABLE_NS = 10 * SECOND_NS
-"""How long a server must stay up after its start or an outage before it counts as healthy."""
 _TURNED_AWAY = 6
 """So many short connections are more than API requests explain. A rejected server reconnects about once a second."""
 
@@ -147,24 +146,18 @@ def has_leader(facts: ClusterFacts, view: HostView) -> bool:
     )
 
 
-def with_unstable(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
-    """Add the voters that may be in a restart loop. One refusal or closed connection is too little for an absence."""
+def with_disconnected(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
+    """Add the servers that have just closed a connection to the leader, which is too little for an absence."""
     if (leadership := health(facts).leader) is None:
         return facts
-    leader, since_ns = leadership.leader, evidence.end.time_ns - _STABLE_NS
-    ports = {(name, split(member.address)[1]) for name, member in facts.listed}
-    refusals = (found for found in facts.unreached if found.kind == "refused")
-    signs = [(found.ended, found.server) for found in facts.absences if found.kind == "down" and found.ended]
-    signs += [(found.last, found.receiver) for found in refusals if (found.receiver, split(found.address)[1]) in ports]
-    signs += [
-        (end.place, link.receiver if link.sender == leader else link.sender)
+    leader, since_ns = leadership.leader, evidence.end.time_ns - STABLE_NS
+    names = tuple(
+        link.receiver if link.sender == leader else link.sender
         for link in evidence.links(leader)
         for end in link.connections.ended(since_ns)
-        if end.by_client != (link.sender == leader)
-    ]
-    recent = {name for place, name in signs if place.time_ns > since_ns}
-    unstable = tuple(name for name in voters_of(facts) if name in recent)
-    return facts._replace(hosts=tuple(view._replace(unstable=unstable) for view in facts.hosts))
+        if end.by_client != (link.sender == leader) and end.place.time_ns > since_ns
+    )
+    return facts._replace(hosts=tuple(view._replace(disconnected=names) for view in facts.hosts))
 
 
 def lacks_address(facts: ClusterFacts, view: HostView) -> bool:
@@ -217,8 +210,8 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], end_ns: int) -
     names = {member.address: name for name, member in listed}
     own = facts.own and names.get(facts.own.address, hosts_of(facts.own)[0])
     probes = tuple((names[probe.address], probe) for probe in facts.probes or () if probe.address in names)
-    age_ns = _STABLE_NS if facts.process is None else max(end_ns - facts.process.started_ns, 0)
-    young_seconds = age_ns / SECOND_NS if age_ns < _STABLE_NS else None
+    age_ns = STABLE_NS if facts.process is None else max(end_ns - facts.process.started_ns, 0)
+    young_seconds = age_ns / SECOND_NS if age_ns < STABLE_NS else None
     return HostView(own, facts, inspection.first, inspection.place, probes, young_seconds=young_seconds)
 
 
