@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.state.quorum import has_unmatched_names
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.words import REASONS, SAFE_RESTART, capital, seconds_between, server, servers
 from raft_dissect.util.units import duration
@@ -81,7 +82,7 @@ def _advice(transfer: Transfer) -> Advice:
 def unseen_voters(facts: ClusterFacts) -> Iterator[Finding]:
     """Report voters of the last configuration that sent nothing in the capture."""
     last = facts.configuration
-    if last is None:
+    if last is None or has_unmatched_names(facts, last):
         return
     seen = {known.name for known in facts.servers if known.first_seen is not None}
     voters = [member.id for member in last.servers if member.role == table.VOTER]

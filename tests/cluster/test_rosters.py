@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from raft_dissect import analyze
 from raft_dissect.cluster.servers.directory import Directory
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.values import Member
+from raft_dissect.wire import table
+from tests.support.build.capture_files import pcap
 from tests.support.build.heartbeats import beat, heartbeats
-from tests.support.build.scripts import Script
+from tests.support.build.scripts import Script, change
 from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
+from tests.support.drive.command import run
 
 VOTER, STANDBY = 0, 1
 THREE = beat(Script(), 0, 2000, 2, 3)
@@ -78,3 +83,12 @@ def test_names_that_cannot_be_told_apart_are_not_given_to_servers(tmp_path):
     members.write_text("".join(f"db{n},https://db{n}.test:9001,database,x86_64,default,,ONLINE,\n" for n in (3, 1, 2)))
     (facts,) = analyze(sealed(THREE.packets(), None, Sealing(TLS_1_3)), members=members).all_clusters
     assert [(member.name, member.role) for _, member in facts.listed] == [(None, "voter")] * 3
+
+
+def test_a_configuration_of_dns_names_does_not_hide_the_followers_that_are_known_only_by_host(tmp_path):
+    names = {number: f"node{number}.test:9001" for number in (1, 2, 3)}
+    script = Script(handshakes=False).append(1, 2, 2, (0, 0), change(1, dict.fromkeys(names, table.VOTER), names))
+    capture = tmp_path / "names.pcap"
+    capture.write_bytes(pcap(*beat(script, 100, 5000, 2, 3).packets()))
+    found = json.loads(run("health", "--json", str(capture)).out)
+    assert (found["state"], found["up"]) == ("healthy", ["10.0.0.1", "10.0.0.2", "10.0.0.3"])

@@ -234,10 +234,11 @@ class Directory:
 
     def find(self, member: Member) -> ServerName | None:
         """Return the known server that an entry of a member list denotes, by id, address or resolved DNS name."""
-        if member.id in self._index.hosts:
-            return member.id
-        hosts = (self.by_host.get(host) for host in hosts_of(member))
-        return self.listener(member.address) or next(filter(None, hosts), None)
+        on_host = next(filter(None, map(self.by_host.get, filter(is_literal, hosts_of(member)))), None)
+        stated = member.id if member.id in self._index.hosts else self.listener(member.address)
+        # An id that is bound only to a DNS name has no packets, while the address of that name may have.
+        is_placed = stated is not None and any(map(is_literal, self.hosts(stated)))
+        return stated if is_placed or (stated and not isinstance(on_host, str)) else on_host
 
     def dated(self, failures: Sequence[Unreached]) -> tuple[Unreached, ...]:
         """Attribute the failures that predate a new member to the previous server at its address."""

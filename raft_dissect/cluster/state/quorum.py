@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.util.addresses import is_literal, is_place, split
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.reprs import brief, counts
 from raft_dissect.wire import table
@@ -11,7 +12,7 @@ from raft_dissect.wire import table
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, ConfigurationFact, ServerName
     from raft_dissect.values import Place
 
 USUAL_VOTERS = 3
@@ -138,11 +139,19 @@ def quorum(facts: ClusterFacts, first: Place, last: Place | None = None) -> Quor
 def _roles(facts: ClusterFacts, place: Place) -> tuple[tuple[ServerName, ...], tuple[ServerName, ...]] | None:
     """Return the voters and the other members: from a configuration, a `Cluster` response, or the user's list."""
     configuration = facts.configuration_at(place)
-    if configuration is not None:
+    if configuration is not None and not has_unmatched_names(facts, configuration):
         voters = tuple(server.id for server in configuration.servers if server.role == table.VOTER)
         return voters, tuple(server.id for server in configuration.servers if server.role != table.VOTER)
     rosters = [roster for roster in facts.rosters if roster.place is None or roster.place <= place]
     return (rosters[-1].voters, rosters[-1].others) if rosters else None
+
+
+def has_unmatched_names(facts: ClusterFacts, configuration: ConfigurationFact) -> bool:
+    """Whether the members that a configuration lists by DNS name may be the senders that are known only by host."""
+    if all(server.id is not None or server.first_seen is None for server in facts.servers):
+        return False
+    silent = (member.address for member in configuration.servers if facts.last_seen(member.id) is None)
+    return any(is_place(address) and not is_literal(split(address)[0]) for address in silent)
 
 
 def _participants(facts: ClusterFacts) -> tuple[ServerName, ...]:
