@@ -9,6 +9,7 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.network.evidence import SilentPeriod
 from raft_dissect.cluster.state.campaigns import campaigning
 from raft_dissect.cluster.state.causes import Episode, attempts
+from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -372,7 +373,7 @@ class _Server:
         has_keep_alive = self._facts.estimated or evidence.at_port(name, "served").last_until(self._end.time_ns)
         is_followed = any(server == name for server, _ in evidence.lifecycle)
         if (
-            not (has_keep_alive or is_followed)
+            not (has_keep_alive or is_followed or self._is_owed_heartbeats())
             or not evidence.sees_tcp
             or (name == self._facts.vantage and not is_followed)
         ):
@@ -395,6 +396,12 @@ class _Server:
             if gap.until is None and not was_closed:  # all hosts fell silent
                 return Episode(name, attempts(), last_sent, last_sent, None, "isolated")
         return None
+
+    def _is_owed_heartbeats(self) -> bool:
+        """Whether the server is a voter of the capturing leader, which tries to reach it unless it has no route."""
+        leader, members = self._facts.current_leader, quorum(self._facts, self._end)
+        is_at_leader = leader is not None and leader.leader == self._facts.vantage
+        return is_at_leader and members.is_known and self._name in members.voters
 
     def with_full_window(self) -> Iterator[Episode]:
         """Yield an episode if the server's TCP window is zero because it stopped reading before the capture began."""
