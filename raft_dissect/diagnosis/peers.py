@@ -95,15 +95,19 @@ def past_silences(facts: ClusterFacts) -> Iterator[Finding]:
     if while_led := [absence for absence in past if not any(absence.overlaps(gap.first, gap.last) for gap in gaps)]:
         yield _unanswered(facts, while_led)
     for gap in gaps[-MAX_SEPARATE_FINDINGS:]:
-        before, after = facts.leader_at(gap.first), facts.leader_at(gap.last)
-        ends = [absence.ended for absence in facts.absences if absence.overlaps(gap.first, gap.last)]
-        faults = (fault for fault in facts.link_faults if fault.place <= gap.last)
-        ends += [fault.ended for fault in faults if fault.ended is None or fault.ended >= gap.first]
-        if not ends and before and after and _is_outage(facts, gap, is_replaced=before.leader != after.leader):
-            yield _silent_leader(gap, before.leader, after.leader)
-        elif after is not None or _lost_at(facts, _NOW) is None:
-            moments = {min(end or gap.last, gap.last) for end in ends if end or after}
-            yield from _worst_loss(facts, gap, sorted(moments, reverse=True))
+        yield from _past_silence(facts, gap)
+
+
+def _past_silence(facts: ClusterFacts, gap: LeaderUnknown) -> Iterator[Finding]:
+    before, after = facts.leader_at(gap.first), facts.leader_at(gap.last)
+    ends = [absence.ended for absence in facts.absences if absence.overlaps(gap.first, gap.last)]
+    faults = (fault for fault in facts.link_faults if fault.place <= gap.last)
+    ends += [fault.ended for fault in faults if fault.ended is None or fault.ended >= gap.first]
+    if not ends and before and after and _is_outage(facts, gap, is_replaced=before.leader != after.leader):
+        yield _silent_leader(gap, before.leader, after.leader)
+    elif after is not None or _lost_at(facts, _NOW) is None:
+        moments = {min(end or gap.last, gap.last) for end in ends if end or after}
+        yield from _worst_loss(facts, gap, sorted(moments, reverse=True))
 
 
 def _worst_loss(facts: ClusterFacts, gap: LeaderUnknown, moments: Sequence[Place]) -> Iterator[Finding]:

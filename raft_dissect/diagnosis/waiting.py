@@ -59,43 +59,51 @@ def _blocking(
 ) -> Finding | None:
     silent_ns = gap.first.time_ns
     resumed = evidence.raft_from(name).first_from(silent_ns + TOGETHER_NS)
-    outages = [
-        absence for absence in facts.absences if absence.server == name and absence.overlaps(gap.first, gap.last)
-    ]
     until_ns = silent_ns + min(facts.timing.hung_ns, 2 * round(facts.election_timeout_seconds * 1e9)) - _QUEUED_NS
-    if gap.last < evidence.end and seconds_between(gap.first, gap.last) < facts.election_timeout_seconds / 2:
-        return None  # only a leadership transfer replaces a leader this quickly
-    # A leader that is being shut down stops sending before its process exits.
-    last = max(resumed or gap.last, gap.last, gap.first._replace(time_ns=until_ns))
-    meanwhile = (absence for absence in facts.absences if absence.server == name and absence.overlaps(gap.first, last))
-    if any(absence.kind not in ("hung", "unresponsive") for absence in meanwhile):
+    if (resumed or evidence.end).time_ns < until_ns or not _is_stall(facts, name, gap, resumed, until_ns):
         return None
-    if (resumed or evidence.end).time_ns < until_ns:
-        return None
-    # Find requests that arrived before the next heartbeat was due, and that the stalled leader did not answer.
-    front = [
-        wait
-        for wait in waits
-        if -_QUEUED_NS <= wait.request.place.time_ns - silent_ns <= PAUSE_NS
-        and (wait.answered is None or wait.answered.time_ns >= until_ns)
-    ]
-    first_ns = next((wait.request.place.time_ns for wait in front if wait.request.place > gap.first), silent_ns)
+    front = [wait for wait in waits if _spans(wait, silent_ns, until_ns)]
     is_running = _is_running(evidence, name, silent_ns + PAUSE_NS + TOGETHER_NS // 4, resumed, front)
     shares_thread = _shares_thread(facts, name)
-    if shares_thread is False or (shares_thread is None and not is_running):
+    if not (is_running if shares_thread is None else shares_thread):
         return None  # a statement on a worker thread is also slow when the whole process is paused
-    if not is_running:  # an unanswered request may never have arrived, or the process may be paused
-        front = [wait for wait in front if wait.answered is not None]
-    suspects = (wait for wait in front if wait.request.place.time_ns <= first_ns + _QUEUED_NS)
-    wait = next((wait for wait in suspects if _can_block(wait, is_running=is_running)), None)
-    if wait is None:
+    if (wait := _first_suspect(front, gap.first, is_running=is_running)) is None:
         return None
-    # After the client has given up, a capture on another server may never show the end.
-    is_out_of_sight = all(absence.ended for absence in outages) if outages else wait.closed is not None
-    ended = wait.answered or resumed or (gap.last if is_out_of_sight else None)
+    ended = wait.answered or resumed or (gap.last if _is_out_of_sight(facts, name, gap, wait) else None)
     if ended is not None and ended <= wait.request.place:
         return None
     return _blocked(name, wait, ended, evidence.end, is_running=is_running, is_release_known=bool(shares_thread))
+
+
+def _is_stall(
+    facts: ClusterFacts, name: ServerName, gap: Leaderless | LeaderUnknown, resumed: Place | None, until_ns: int
+) -> bool:
+    """Whether a leader fell silent without a transfer, an exit or a network fault up to `until_ns`."""
+    if gap.last < (facts.end or gap.last) and gap.seconds < facts.election_timeout_seconds / 2:
+        return False  # only a leadership transfer replaces a leader this quickly
+    # A leader that is being shut down stops sending before its process exits.
+    last = max(resumed or gap.last, gap.last, gap.first._replace(time_ns=until_ns))
+    return all(absence.kind in ("hung", "unresponsive") for absence in facts.absences_of(name, gap.first, last))
+
+
+def _spans(wait: Wait, silent_ns: int, until_ns: int) -> bool:
+    """Whether a request arrived before the next heartbeat was due, and the stalled leader did not answer it."""
+    is_timely = -_QUEUED_NS <= wait.request.place.time_ns - silent_ns <= PAUSE_NS
+    return is_timely and (wait.answered is None or wait.answered.time_ns >= until_ns)
+
+
+def _first_suspect(waits: Sequence[Wait], silent: Place, *, is_running: bool) -> Wait | None:
+    """Return the statement at the front of the queue. One without a response may never have reached a paused leader."""
+    first = next((wait.request.place for wait in waits if wait.request.place > silent), silent)
+    front = (wait for wait in waits if wait.request.place.time_ns <= first.time_ns + _QUEUED_NS)
+    received = (wait for wait in front if is_running or wait.answered)
+    return next((wait for wait in received if _can_block(wait, is_running=is_running)), None)
+
+
+def _is_out_of_sight(facts: ClusterFacts, name: ServerName, gap: Leaderless | LeaderUnknown, wait: Wait) -> bool:
+    """Whether the end of a statement may never show, as in a capture on another server after the client gave up."""
+    outages = facts.absences_of(name, gap.first, gap.last)
+    return all(absence.ended for absence in outages) if outages else wait.closed is not None
 
 
 def _shares_thread(facts: ClusterFacts, name: ServerName) -> bool | None:

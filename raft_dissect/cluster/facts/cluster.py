@@ -160,6 +160,10 @@ class ClusterFacts(NamedTuple):
         server = self.server(name)
         return None if server is None else server.last_seen
 
+    def absences_of(self, name: ServerName, first: Place, last: Place) -> list[Absence]:
+        """Return a server's absences that include any time from `first` to `last`."""
+        return [absence for absence in self.absences if absence.server == name and absence.overlaps(first, last)]
+
     def is_joining(self, name: ServerName, until: Place) -> bool:
         """Whether a new replica may still have been receiving and persisting the whole database at a given time."""
         return any(new == name and until.time_ns - first.time_ns < STARTING_NS for new, first in self.newcomers)

@@ -331,6 +331,10 @@ class Evidence:
         """Return the times at which one address sent any TCP packet."""
         return self._of_hosts([host])
 
+    def is_traced(self, name: ServerName) -> bool:
+        """Whether `--process` recorded a server's system calls."""
+        return any(server == name for server, _ in self.lifecycle)
+
     def is_listed(self, name: ServerName) -> bool:
         """Whether a member list includes a server."""
         members = (member for listed in self.member_lists for member in listed.members)

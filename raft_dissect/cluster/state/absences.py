@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import AbsenceKind, Cause, ClusterFacts, Rebinding, ServerName
-    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.cluster.network.evidence import Evidence, SilentPeriod
     from raft_dissect.cluster.state.links import Outage
 
 _KINDS: dict[Cause, AbsenceKind] = {
@@ -43,46 +43,56 @@ _KINDS: dict[Cause, AbsenceKind] = {
 _LEAST_NS = {"down": 0, "gone": thresholds.GONE_NS, "cut_off": thresholds.GONE_NS}
 
 
-def absences(
-    facts: ClusterFacts, outages: Sequence[Outage], rebound: Sequence[Rebinding], evidence: Evidence, since_ns: int
-) -> tuple[Absence, ...]:
-    """Return the absences in chronological order; `facts.link_faults` must already be set.
+def absences(facts: ClusterFacts, outages: Sequence[Outage], evidence: Evidence, since_ns: int) -> tuple[Absence, ...]:
+    """Return the absences in chronological order; `facts.link_faults` and `facts.rebindings` must already be set.
 
     Absences that ended before `since_ns` may be omitted.
     """
-    losses = [fault for fault in facts.link_faults if fault.kind == "loss"]
-    observers = Observers(outages, rebound, evidence)
+    observers = Observers(outages, facts.rebindings, evidence)
     on_links = [*locked_out(facts, evidence), *cut_off(facts, observers, evidence)]
     by_end: dict[ServerName, list[Outage]] = {}
     for outage in outages:
         for end in (outage.sender, outage.receiver):
             by_end.setdefault(end, []).append(outage)
     refusing = {failure.receiver for failure in facts.unreached if failure.kind == "refused"}
-    is_long = partial(_is_long_enough, facts=facts, end=evidence.end)
     found: list[Absence] = []
     for name in dict.fromkeys((*_suspects(facts, evidence), *(episode.server for episode in on_links))):
-        own = by_end.get(name, ())
-        unreached = [episode for outage in own if outage.receiver == name for episode in _unreached(outage, evidence)]
-        unreached += _at_doubtful_address(name, own, rebound, evidence)
-        quiet = [
-            episode
-            for episode in silent(facts, name, evidence, since_ns)
-            if not _is_undelivered(episode, own, evidence)
-        ]
-        blocked = [episode for episode in on_links if episode.server == name]
-        vanished = [episode for episode in unreached if episode.attempts]
-        # A failed attempt that shows no outcome for any layer explains no more than a missing response.
-        inferred = vanished, blocked, [*(episode for episode in unreached if not episode.attempts), *quiet]
-        closed = closed_port(name, evidence) if name in refusing else None
-        judged = partial(_judged, observers, closed, evidence.end)
-        # A failure that is too short to be reported must not hide a longer one of a later layer.
-        layered = list(filter(is_long, judged(stopped(facts, name, evidence, since_ns))))
-        for layer in inferred:
-            merged = _merged(judged(layer))
-            kept = [a for a in merged if not is_lossy(losses, {name}, a.begun, a.ended or evidence.end)]
-            layered += [part for absence in kept for part in _outside(absence, layered) if is_long(part)]
-        found += layered
+        judged = partial(_judged, observers, closed_port(name, evidence) if name in refusing else None, evidence.end)
+        inferred = _from_silence(name, by_end.get(name, ()), on_links, facts, evidence, since_ns)
+        found += _layered(judged(stopped(facts, name, evidence, since_ns)), map(judged, inferred), facts, evidence.end)
     return tuple(sorted(found, key=lambda absence: absence.begun))
+
+
+def _from_silence(
+    name: ServerName,
+    outages: Sequence[Outage],
+    on_links: Sequence[Episode],
+    facts: ClusterFacts,
+    evidence: Evidence,
+    since_ns: int,
+) -> Iterator[list[Episode]]:
+    """Yield a server's episodes for its host, its links and Raft, in this order."""
+    unreached = [episode for outage in outages if outage.receiver == name for episode in _unreached(outage, evidence)]
+    yield [episode for episode in unreached if episode.attempts]
+    yield [episode for episode in on_links if episode.server == name]
+    # A failed attempt that shows no outcome for any layer explains no more than a missing response.
+    yield [
+        *(episode for episode in unreached if not episode.attempts),
+        *_at_doubtful_address(name, outages, facts.rebindings, evidence),
+        *(found for found in silent(facts, name, evidence, since_ns) if not _is_undelivered(found, outages, evidence)),
+    ]
+
+
+def _layered(
+    stops: Iterable[Absence], layers: Iterable[Iterable[Absence]], facts: ClusterFacts, end: Place
+) -> list[Absence]:
+    """Combine one server's absences. A failure that is too short to be reported hides none of a later layer."""
+    losses = [fault for fault in facts.link_faults if fault.kind == "loss"]
+    found = [absence for absence in stops if _is_long_enough(absence, facts, end)]
+    for layer in layers:
+        kept = [a for a in _merged(layer) if not is_lossy(losses, {a.server}, a.begun, a.ended or end)]
+        found += [part for absence in kept for part in _outside(absence, found) if _is_long_enough(part, facts, end)]
+    return found
 
 
 def _judged(observers: Observers, closed: Place | None, end: Place, episodes: Iterable[Episode]) -> Iterator[Absence]:
@@ -142,28 +152,32 @@ def is_hang_of_replaced_leader(absence: Absence, facts: ClusterFacts) -> bool:
 def _unreached(outage: Outage, evidence: Evidence) -> Iterator[Episode]:
     """Yield an episode if the receiver's host sent no packet while the attempts to reach it failed."""
     name, first = outage.receiver, outage.first
-    if not evidence.sees_tcp and all(failure.kind != "unresolved" for failure in outage.failures):
+    if not evidence.sees_tcp and not outage.of_kind("unresolved"):
         if name != evidence.vantage and (sum(failure.times for failure in outage.failures) > 1 or evidence.links(name)):
             yield Episode(name, attempts(), first, first, outage.ended)
         return
     gap = evidence.packets(name).gap_at(first.time_ns + thresholds.IN_FLIGHT_NS)
-    if outage.is_up or gap is None:
+    if outage.is_up or gap is None or _is_pause(gap, outage, evidence) or _is_stray_attempt(gap, outage, evidence):
         return
-    # A candidate behind a firewall is also silent for seconds. Only the link's recovery distinguishes that from an
-    # outage of the server.
-    is_pause = gap.until is not None and gap.until.time_ns - first.time_ns < evidence.timing.campaign_ns
-    # An idle host sends only keep-alives, so a pause counts only if it interrupted Raft traffic.
-    if is_pause and (outage.ended is None or not _was_sending(name, gap.since, evidence)):
-        return
-    is_unknown_host = gap.since is None and not evidence.links(name) and not evidence.is_listed(name)
-    if is_unknown_host and all(failure.times == 1 and failure.kind == "unanswered" for failure in outage.failures):
-        return
-    just_before = gap.since is not None and first.time_ns - gap.since.time_ns <= evidence.timing.campaign_ns
-    replaced = next((failure.back for failure in outage.failures if failure.back and not failure.ended), None)
-    begun = gap.since if gap.since is not None and just_before else first
-    yield Episode(
-        name, attempts("host unanswered"), first, begun, gap.until or replaced, "unacknowledged", outage.ended
-    )
+    since = gap.since or first
+    begun = since if first.time_ns - since.time_ns <= evidence.timing.campaign_ns else first
+    ended = gap.until or next((failure.back for failure in outage.failures if failure.back and not failure.ended), None)
+    yield Episode(name, attempts("host unanswered"), first, begun, ended, "unacknowledged", outage.ended)
+
+
+def _is_pause(gap: SilentPeriod, outage: Outage, evidence: Evidence) -> bool:
+    """Whether a running host may be silent for that long: an idle one, or a candidate behind a firewall.
+
+    A short silence counts only if it interrupted Raft traffic, and if the link recovered too.
+    """
+    is_short = gap.until is not None and gap.until.time_ns - outage.first.time_ns < evidence.timing.campaign_ns
+    return is_short and (outage.ended is None or not _was_sending(outage.receiver, gap.since, evidence))
+
+
+def _is_stray_attempt(gap: SilentPeriod, outage: Outage, evidence: Evidence) -> bool:
+    """Whether single connection attempts are all that is known about a host."""
+    is_unknown = gap.since is None and not evidence.links(outage.receiver) and not evidence.is_listed(outage.receiver)
+    return is_unknown and all((failure.kind, failure.times) == ("unanswered", 1) for failure in outage.failures)
 
 
 def _at_doubtful_address(

@@ -198,14 +198,17 @@ class _Address:
         period = self._period(first, back)._replace(successor=new and evidence.directory.on(new), new_host=new)
         if new not in siblings or not inbound or back is not None:
             return period
-        latest = max(unresolved or inbound, key=lambda failure: failure.last)
-        before_ns = first.time_ns - thresholds.TOGETHER_NS
+        return self._with_proof(period._replace(macs=tuple(mac)), new, unresolved or inbound)
+
+    def _with_proof(self, period: Rebinding, new: str, failures: Sequence[Unreached]) -> Rebinding:
+        """A new address of the same MAC address proves a move if the old one is vacant, or was used only before it."""
+        evidence, latest = self._evidence, max(failures, key=lambda failure: failure.last)
+        before_ns = period.first.time_ns - thresholds.TOGETHER_NS
         was_used = [evidence.packets_from(host).last_until(before_ns) is not None for host in (self._host, new)]
         is_current = latest.last.time_ns >= evidence.end.time_ns - thresholds.RECENT_NS
         return period._replace(
-            is_proven=is_current and (bool(unresolved) or (latest.alive and was_used == [True, False])),
+            is_proven=is_current and (latest.kind == "unresolved" or (latest.alive and was_used == [True, False])),
             lost=latest,
-            macs=tuple(mac),
             claims=(max((*evidence.claims(new), *evidence.source_claims(new))).place,),
         )
 
@@ -215,7 +218,7 @@ class _Address:
         This precedes any failure: a process can still write to the sockets of a removed address.
         """
         evidence = self._evidence
-        own = evidence.hosts(self._name) if any(name == self._name for name, _ in evidence.lifecycle) else ()
+        own = evidence.hosts(self._name) if evidence.is_traced(self._name) else ()
         for host in sorted(host for host in own if host != self._host and _subnet(host) == _subnet(self._host)):
             first = evidence.opened_from(host, "held").first_from(0)
             was_used = first and evidence.opened_from(self._host, "sent").last_until(first.time_ns)

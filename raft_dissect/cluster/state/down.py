@@ -68,14 +68,13 @@ def unwatched_exit(facts: ClusterFacts, name: ServerName, evidence: Evidence) ->
     This does not count as an absence, because a former leader that restarts as a follower sends nothing to the other
     followers.
     """
-    if any(server == name for server, _ in evidence.lifecycle):
+    if evidence.is_traced(name):
         return None
     server = _Server(facts, name, evidence, evidence.end.time_ns - thresholds.RECENT_NS)
     begun = next((begun for gap, begun in server.closings() if gap.until is None), None)
     if begun is None or evidence.end.time_ns - begun.time_ns < thresholds.BLOCKED_NS or server.was_reset(begun, None):
         return None
-    is_known = any(absence.server == name and absence.overlaps(begun, evidence.end) for absence in facts.absences)
-    return None if is_known else begun
+    return None if facts.absences_of(name, begun, evidence.end) else begun
 
 
 def _exits(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Iterator[Episode]:

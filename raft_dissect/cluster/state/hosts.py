@@ -238,6 +238,17 @@ def _attempts(
         if end_ns - failure.last.time_ns <= _RECENT_NS
         and (failure.kind == "unresolved" or split(failure.address)[1] == port)
     ]
+    return Attempts(
+        failing=tuple(dict.fromkeys(name for name, host, kind in tried if host in here and kind != "unresolved")),
+        other_host=next((host for _, host, _ in tried if host not in here and host not in peers), None),
+        is_turned_away=own.role == "voter" and _is_turned_away(view, here, peers, observations, end_ns),
+    )
+
+
+def _is_turned_away(
+    view: HostView, here: Collection[str], peers: Collection[str], observations: Observations, end_ns: int
+) -> bool:
+    """Whether peers that serve their API close every connection from this host soon after it opens."""
     routes = [
         route for client, address, route in observations.all_routes() if client in here and split(address)[0] in peers
     ]
@@ -245,11 +256,7 @@ def _attempts(
     is_brief = all(end_ns - place.time_ns < _SHORT_NS for place in begun)
     closed = sum(len(route.ended(view.first.time_ns)) for route in routes)
     is_served = any(probe.api_status and not probe.is_api_unavailable for _, probe in view.probes)
-    return Attempts(
-        failing=tuple(dict.fromkeys(name for name, host, kind in tried if host in here and kind != "unresolved")),
-        other_host=next((host for _, host, _ in tried if host not in here and host not in peers), None),
-        is_turned_away=is_brief and closed >= _TURNED_AWAY and own.role == "voter" and is_served,
-    )
+    return is_brief and closed >= _TURNED_AWAY and is_served
 
 
 def _transfer_from(

@@ -10,12 +10,23 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import LinkFault
+from raft_dissect.cluster.state.backlogs import is_congested
+from raft_dissect.cluster.state.forgotten import with_forgotten
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, LinkFaultKind, ServerName, Unreached
+    from raft_dissect.cluster.facts import (
+        ClusterFacts,
+        LinkFaultKind,
+        Rebinding,
+        ServerName,
+        Silence,
+        Unreached,
+        UnreachedKind,
+    )
     from raft_dissect.cluster.network.evidence import Evidence, LifeSigns
+    from raft_dissect.cluster.timing import Timing
     from raft_dissect.observed.observations import Loss
     from raft_dissect.values import Place
 
@@ -44,12 +55,28 @@ class Outage(NamedTuple):
         """The last attempt."""
         return max(failure.last for failure in self.failures)
 
+    def of_kind(self, kind: UnreachedKind) -> tuple[Unreached, ...]:
+        """Return the failures of one kind."""
+        return tuple(failure for failure in self.failures if failure.kind == kind)
+
+    def last_failure_ns(self, end: Place) -> int:
+        """Return the time of the last attempt that is known to have failed, if the capture ends at `end`."""
+        return max(_last_failure_ns(failure, end) for failure in self.failures)
+
     def overlaps(self, first_ns: int, last_ns: int) -> bool:
         """Whether the outage overlaps the interval from `first_ns` to `last_ns`."""
         return self.first.time_ns <= last_ns and (self.ended is None or self.ended.time_ns >= first_ns)
 
 
-def lossy_links(evidence: Evidence) -> list[LinkFault]:
+def link_faults(facts: ClusterFacts, failed: Sequence[Outage], evidence: Evidence) -> tuple[LinkFault, ...]:
+    """Return the faults of links in chronological order. A link exists only while both its addresses are certain."""
+    losses = [loss for loss in _lossy_links(evidence) if not _is_overflow(loss, facts)]
+    found = (*losses, *_blocked_links(facts, failed, losses, evidence), *_silent_links(facts, evidence))
+    faults = [fault for fault in found if not any(_is_misaddressed(fault, doubt) for doubt in facts.rebindings)]
+    return tuple(sorted(with_forgotten(faults, facts.unreached, evidence), key=lambda fault: fault.place))
+
+
+def _lossy_links(evidence: Evidence) -> list[LinkFault]:
     """Return the links that lost a noticeable share of their segments at random."""
     by_link: dict[tuple[ServerName, ServerName], list[Loss]] = {}
     for client, listener, route in evidence.contacts:
@@ -124,7 +151,7 @@ def _proof_of_delivery(sender: ServerName, receiver: ServerName, evidence: Evide
     sent, responses = evidence.raft_from(sender, receiver), evidence.raft_from(receiver, sender)
     if not evidence.sees_tcp:
         return [responses]
-    return [sent, responses] if any(name == sender for name, _ in evidence.lifecycle) else [sent]
+    return [sent, responses] if evidence.is_traced(sender) else [sent]
 
 
 def _are_large(failures: Iterable[Unreached]) -> bool:
@@ -138,15 +165,13 @@ def _is_up(outage: Outage, evidence: Evidence) -> bool:
 
     A packet after the last failure proves nothing: the host may have recovered while TCP waits to retransmit.
     """
-    if any(
-        failure.kind == "rejected" or (failure.kind == "unresolved" and failure.alive) for failure in outage.failures
-    ):
+    unresolved = outage.of_kind("unresolved")
+    if outage.of_kind("rejected") or any(failure.alive for failure in unresolved):
         return True
-    is_unresolved = any(failure.kind == "unresolved" for failure in outage.failures)
-    if outage.receiver == evidence.vantage and outage.last > outage.first and not is_unresolved:
+    if outage.receiver == evidence.vantage and outage.last > outage.first and not unresolved:
         return True  # the capture runs on the receiver's host
     packets = evidence.packets(outage.receiver)
-    failed_ns = max(_last_failure_ns(failure, evidence.end) for failure in outage.failures)
+    failed_ns = outage.last_failure_ns(evidence.end)
     if seen := packets.within(outage.first.time_ns + thresholds.IN_FLIGHT_NS, failed_ns):
         return not _is_recovery(seen, failed_ns, outage)
     # A single retransmission belongs to an outage that began before the capture, or while it dropped packets.
@@ -178,41 +203,49 @@ def _last_failure_ns(failure: Unreached, end: Place) -> int:
     return (failure.place.time_ns + failure.last.time_ns) // 2
 
 
-def blocked_links(
+def _blocked_links(
     facts: ClusterFacts, found: Sequence[Outage], losses: Sequence[LinkFault], evidence: Evidence
 ) -> Iterator[LinkFault]:
     """Yield a fault for each outage towards a host that was up."""
     # A process that has stopped reading has stopped accepting too, and the kernel drops SYNs once its backlog is full.
     stuck = {failure.receiver for failure in facts.unreached if failure.kind == "untaken"}
-    for outage in found:
-        until = outage.ended or evidence.end
-        rejected = next((failure for failure in outage.failures if failure.kind == "rejected"), None)
-        is_brief = until.time_ns - outage.first.time_ns < _least_ns(outage, found, evidence)
-        # Random loss, or a wait for the receiver's window, explains two failed attempts.
-        is_given_up = all(failure.kind == "unanswered" for failure in outage.failures) and not _is_mutual(outage, found)
-        is_brief |= (outage.ended is not None or is_given_up) and _failed_attempts(outage) < thresholds.MIN_REFUSALS
-        if not outage.is_up or not evidence.sees_tcp or (rejected is None and outage.receiver in stuck):
-            continue
-        if rejected is None and (is_brief or is_lossy(losses, {outage.sender, outage.receiver}, outage.first, until)):
-            continue
-        raft_flows = _raft_flows(outage, evidence)
-        attempts = sum(failure.times for failure in outage.failures if failure.kind == "unanswered")
-        if rejected is None and raft_flows and attempts < thresholds.MIN_REFUSALS:
-            continue
-        kind = "rejected" if rejected else _kind(outage, evidence)
-        size = min(failure.size or 0 for failure in outage.failures)
-        yield LinkFault(
-            outage.sender,
-            outage.receiver,
-            kind,
-            outage.first,
-            outage.last,
-            outage.ended,
-            sum(failure.times for failure in outage.failures if rejected is None or failure.kind == "rejected"),
-            size=None if kind == "mtu" and not _are_large(outage.failures) else size or None,
-            by=rejected.by if rejected else None,
-            raft_flows=raft_flows,
-        )
+    for outage in (outage for outage in found if outage.is_up and evidence.sees_tcp):
+        if rejections := outage.of_kind("rejected"):
+            yield _fault(outage, "rejected", evidence)._replace(times=_attempts(rejections), by=rejections[0].by)
+        elif outage.receiver not in stuck and _is_blocked(outage, found, losses, evidence):
+            yield _fault(outage, _kind(outage, evidence), evidence)
+
+
+def _is_blocked(outage: Outage, others: Sequence[Outage], losses: Sequence[LinkFault], evidence: Evidence) -> bool:
+    """Whether so much was lost that neither random loss nor a wait for the receiver's window explains it."""
+    until, connects = outage.ended or evidence.end, outage.of_kind("unanswered")
+    is_given_up = connects == outage.failures and not _is_mutual(outage, others)
+    if (outage.ended or is_given_up) and _failed_attempts(outage) < thresholds.MIN_REFUSALS:
+        return False
+    return (
+        until.time_ns - outage.first.time_ns >= _least_ns(outage, others, evidence)
+        and not is_lossy(losses, {outage.sender, outage.receiver}, outage.first, until)
+        and (_attempts(connects) >= thresholds.MIN_REFUSALS or not _raft_flows(outage, evidence))
+    )
+
+
+def _fault(outage: Outage, kind: LinkFaultKind, evidence: Evidence) -> LinkFault:
+    size = min(failure.size or 0 for failure in outage.failures)
+    return LinkFault(
+        sender=outage.sender,
+        receiver=outage.receiver,
+        kind=kind,
+        place=outage.first,
+        last=outage.last,
+        ended=outage.ended,
+        times=_attempts(outage.failures),
+        size=None if kind == "mtu" and not _are_large(outage.failures) else size or None,
+        raft_flows=_raft_flows(outage, evidence),
+    )
+
+
+def _attempts(failures: Iterable[Unreached]) -> int:
+    return sum(failure.times for failure in failures)
 
 
 def _failed_attempts(outage: Outage) -> int:
@@ -259,15 +292,15 @@ def _raft_flows(outage: Outage, evidence: Evidence) -> bool:
 
 
 def _kind(outage: Outage, evidence: Evidence) -> LinkFaultKind:
-    if any(failure.kind == "unanswered" for failure in outage.failures):
+    if outage.of_kind("unanswered"):
         return "filtered"
     if not _are_large(outage.failures):
         return "mtu" if _is_overtaken(outage, evidence) else "blocked"
     receiver, sender = outage.receiver, outage.sender
     small = evidence.at_port(receiver, "accepted", sender) | evidence.at_port(receiver, "selective", sender)
     # A small packet after the last failure may only show that the link recovered while TCP waited to retransmit.
-    until_ns = max(_last_failure_ns(failure, evidence.end) for failure in outage.failures)
-    if outage.ended is None and sum(failure.times for failure in outage.failures) <= thresholds.MIN_REFUSALS:
+    until_ns = outage.last_failure_ns(evidence.end)
+    if outage.ended is None and _attempts(outage.failures) <= thresholds.MIN_REFUSALS:
         until_ns = evidence.end.time_ns  # the outage predates the capture, and retransmissions have become rare
     return "mtu" if small.within(outage.first.time_ns, until_ns) else "blocked"
 
@@ -282,13 +315,13 @@ def _is_overtaken(outage: Outage, evidence: Evidence) -> bool:
     ):
         return False
     receiver, sender, first_ns = outage.receiver, outage.sender, outage.first.time_ns
-    failed_ns = max(_last_failure_ns(failure, evidence.end) for failure in outage.failures)
+    failed_ns = outage.last_failure_ns(evidence.end)
     selective = evidence.at_port(receiver, "selective", sender).within(first_ns - thresholds.TOGETHER_NS, failed_ns)
     greeted = evidence.at_port(receiver, "greeted", sender).within(first_ns + thresholds.TOGETHER_NS, failed_ns)
     return selective is not None and greeted is not None
 
 
-def silent_links(facts: ClusterFacts, evidence: Evidence) -> Iterator[LinkFault]:
+def _silent_links(facts: ClusterFacts, evidence: Evidence) -> Iterator[LinkFault]:
     """Yield the links of a leader that carried no packets at all, while the leader kept running and was replaced.
 
     A blackhole route drops packets before they reach the interface, so there are no failed attempts to capture.
@@ -310,3 +343,32 @@ def silent_links(facts: ClusterFacts, evidence: Evidence) -> Iterator[LinkFault]
             for peer in sorted(peers, key=str):
                 for ends in ((name, peer), (peer, name)):
                     yield LinkFault(*ends, "blocked", interval.first, interval.last, gap.until, 0)
+
+
+def _is_misaddressed(fault: LinkFault, rebinding: Rebinding) -> bool:
+    is_involved = fault.sender in rebinding.servers or fault.receiver in rebinding.servers
+    return is_involved and fault.place <= rebinding.last and fault.last >= rebinding.first
+
+
+def _is_overflow(loss: LinkFault, facts: ClusterFacts) -> bool:
+    """Whether the loss is due to queue overflow on a saturated link. Random loss this high would stall the transfer."""
+    return (loss.loss_rate or 0) > 1 / 2 and is_congested(facts, loss.sender, loss.receiver, loss.place)
+
+
+def responses_are_stuck(silence: Silence, failed: Sequence[Outage], timing: Timing) -> bool:
+    """Whether a silent follower did respond, but TCP could not deliver the responses to the leader."""
+    link, shown_ns = (silence.follower, silence.leader), silence.place.time_ns
+    if silence.ended is not None:  # if the requests were delayed too, the silence is visible only once it ends
+        shown_ns = min(shown_ns, silence.ended.time_ns - round(silence.seconds * 1e9) + thresholds.RETRY_NS)
+    first_ns = shown_ns - timing.hung_ns
+    return any(
+        outage[:2] == link and outage.overlaps(first_ns, shown_ns) and _is_first(outage, failed) for outage in failed
+    )
+
+
+def _is_first(outage: Outage, failed: Sequence[Outage]) -> bool:
+    """Whether the opposite direction still worked when an outage began."""
+    reverse = (other for other in failed if other[:2] == (outage.receiver, outage.sender))
+    return not any(
+        other.overlaps(0, outage.first.time_ns + thresholds.TOGETHER_NS) and other.ended is None for other in reverse
+    )

@@ -12,12 +12,13 @@ from raft_dissect.cluster.thresholds import BLOCKED_NS, JUST_NOW_NS, RETRY_NS
 from raft_dissect.util.addresses import is_literal, is_place, split
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Container, Iterable, Iterator
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
 
-_NOT_THERE = ("refused", "unresolved", "unreachable")
+_VACANT = ("unresolved", "unreachable")
+_NOT_THERE = ("refused", *_VACANT)
 """Kinds of failure that prove that no server is at an address. All other kinds could be caused by a firewall."""
 _THERE = ("rejected", "untaken")
 """Kinds of failure that show a firewall or a hung process at an address."""
@@ -34,27 +35,37 @@ class Move(NamedTuple):
 def moves(facts: ClusterFacts, evidence: Evidence) -> Iterator[Move]:
     """Yield the latest proof for each server that has moved, and all refusals that may be due to a move."""
     leaders = {leadership.leader for leadership in facts.leaders}
-    occupied = {failure.address for failure in facts.unreached if failure.kind in _THERE}
     repeated = [lost for lost in reversed([*_with_earlier_timeouts(facts.unreached)]) if lost.times > 1]
     repeated.sort(key=lambda lost: not (lost.elsewhere or lost.sender in leaders))
-    for server in facts.servers if repeated else ():
-        for lost in repeated:
-            if lost.receiver == server.name and lost.elsewhere:
-                is_proven = all(duplicate.server != server.name for duplicate in facts.two_hosts)
-            elif lost.receiver == server.name and _is_elsewhere(server, lost):
-                is_proven = lost.kind in _NOT_THERE and _may_advertise(server, lost) and not server.restarts
-            elif server.name not in leaders and _may_succeed(server, lost, lost.sender in leaders, facts, evidence):
-                # A member that is down refuses too, and the candidate may just have a second address.
-                is_vacant = lost.kind in _NOT_THERE and lost.kind != "refused"
-                is_proven = is_vacant or (lost.sender in leaders and lost.address not in occupied)
-            else:
-                continue
+    for server in facts.servers:
+        for lost in (lost for lost in repeated if _may_be_meant(server, lost, leaders, facts, evidence)):
+            is_proven = _is_proof(server, lost, leaders, facts)
             if is_proven and (lost.elsewhere or _runs_meanwhile(server, lost, facts, evidence)):
                 yield Move(server.name, lost, is_proven=True)
                 break
             has_asked = evidence.raft_from(server.name, lost.sender).first_from(0) is not None
             if lost.kind == "refused" and has_asked and _campaigns(server, lost, -JUST_NOW_NS, facts):
                 yield Move(server.name, lost, is_proven=False)
+
+
+def _may_be_meant(
+    server: ServerFact, lost: Unreached, leaders: Container[ServerName], facts: ClusterFacts, evidence: Evidence
+) -> bool:
+    """Whether failed attempts may be meant for a server that sends from another address."""
+    if lost.receiver == server.name:
+        return lost.elsewhere or _is_elsewhere(server, lost)
+    return server.name not in leaders and _may_succeed(server, lost, lost.sender in leaders, facts, evidence)
+
+
+def _is_proof(server: ServerFact, lost: Unreached, leaders: Container[ServerName], facts: ClusterFacts) -> bool:
+    """Whether nothing but a move explains such attempts, provided that the server was running."""
+    if lost.receiver != server.name:
+        # A member that is down refuses too, and the candidate may just have a second address.
+        occupied = (failure.address for failure in facts.unreached if failure.kind in _THERE)
+        return lost.kind in _VACANT or (lost.sender in leaders and lost.address not in occupied)
+    if lost.elsewhere:
+        return all(duplicate.server != server.name for duplicate in facts.two_hosts)
+    return lost.kind in _NOT_THERE and _may_advertise(server, lost) and not server.restarts
 
 
 def _with_earlier_timeouts(failures: Iterable[Unreached]) -> Iterator[Unreached]:

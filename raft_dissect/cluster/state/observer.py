@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.causes import attempts, verdict
 from raft_dissect.util.units import NEVER_NS
+from raft_dissect.values import Place
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -24,13 +25,14 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.network.evidence import Evidence, LifeSigns
     from raft_dissect.cluster.state.causes import Episode
     from raft_dissect.cluster.state.links import Outage
-    from raft_dissect.values import Place
 
     _Signs = Sequence[tuple[ServerName, LifeSigns]]
 
 _DIRECT = attempts("address refused", "port refused", "port reset", "process exited")
 _FROM_ACTIVITY = attempts("raft answered", "link unanswered")
 """A stream counts as active throughout a gap in the capture, so that a hung server would seem to be cut off."""
+_FROM_SILENCE = ("unanswered", "unacknowledged", "untaken", "unresolved")
+"""Kinds of `Unreached` that a single dropped response can cause or prolong."""
 _Period = tuple[int, int]
 
 
@@ -64,6 +66,28 @@ def observable(first: Place, last: Place, evidence: Evidence) -> tuple[Place, Pl
     )
     long = [(since, until) for since, until in complete if until.time_ns - since.time_ns >= evidence.timing.hung_ns]
     return (long[0][0], long[-1][1]) if long else None
+
+
+def observable_attempts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
+    """Return the facts without the attempts whose responses the capture may have dropped."""
+    unreached = (
+        failure
+        for failure in facts.unreached
+        if failure.kind not in _FROM_SILENCE or observable(failure.place, failure.ended or failure.last, evidence)
+    )
+    silences = []
+    for silence in facts.silences:
+        last = silence.ended or evidence.end
+        first = min(Place(last.time_ns - round(silence.seconds * 1e9), 0), silence.place)
+        if seen := observable(first, last, evidence):
+            silences.append(silence._replace(seconds=min(silence.seconds, (seen[1].time_ns - seen[0].time_ns) / 1e9)))
+    catch_ups = (
+        catch_up
+        if catch_up.finished or observable(catch_up.place, evidence.end, evidence)
+        else catch_up._replace(unread=True)
+        for catch_up in facts.catch_ups
+    )
+    return facts._replace(unreached=tuple(unreached), silences=tuple(silences), catch_ups=tuple(catch_ups))
 
 
 def is_blind(evidence: Evidence) -> bool:

@@ -367,35 +367,33 @@ class _Server:
 
     def _vanished(self, last_sent: Place) -> Episode | None:
         """Return an episode if the server's Raft traffic stopped, and then its host's TCP keep-alives stopped too."""
-        evidence, name = self._evidence, self._name
-        if self._end.time_ns - last_sent.time_ns < thresholds.VANISHED_NS:
+        evidence, name, hung_ns = self._evidence, self._name, self._timing.hung_ns
+        if self._end.time_ns - last_sent.time_ns < thresholds.VANISHED_NS or not self._owes_packets(last_sent):
             return None
-        has_keep_alive = self._facts.estimated or evidence.at_port(name, "served").last_until(self._end.time_ns)
-        is_followed = any(server == name for server, _ in evidence.lifecycle)
-        if (
-            not (has_keep_alive or is_followed or self._is_owed_heartbeats())
-            or not evidence.sees_tcp
-            or (name == self._facts.vantage and not is_followed)
-        ):
-            return None
-        since_ns = last_sent.time_ns - self._timing.following_ns
-        if not is_followed and not self._raft.within(since_ns, last_sent.time_ns - thresholds.IN_FLIGHT_NS):
-            return None  # a switch may have flooded a single message from a connection that is otherwise not visible
-        for gap in evidence.packets(name).gaps(last_sent.time_ns, last_sent.time_ns + self._timing.hung_ns):
+        for gap in evidence.packets(name).gaps(last_sent.time_ns, last_sent.time_ns + hung_ns):
             until_ns = (gap.until or self._end).time_ns
             if gap.since is None or until_ns - gap.since.time_ns < thresholds.VANISHED_NS:
                 continue
-            ends = (end for link in evidence.links(name) for end in link.connections.ended(last_sent.time_ns))
-            after_ns = (end.place.time_ns - last_sent.time_ns for end in ends)
-            was_closed = any(-self._timing.reconnect_ns <= time_ns <= self._timing.hung_ns for time_ns in after_ns)
-            others = evidence.packets_of_others([name]).within(
-                gap.since.time_ns + self._timing.hung_ns, until_ns - thresholds.TOGETHER_NS
-            )
-            if (others is not None or is_followed) and not was_closed:
+            meanwhile = gap.since.time_ns + hung_ns, until_ns - thresholds.TOGETHER_NS
+            if evidence.is_traced(name) or evidence.packets_of_others([name]).within(*meanwhile):
                 return Episode(name, attempts("observer answered"), last_sent, last_sent, gap.until)
-            if gap.until is None and not was_closed:  # all hosts fell silent
+            if gap.until is None:  # all hosts fell silent
                 return Episode(name, attempts(), last_sent, last_sent, None, "isolated")
         return None
+
+    def _owes_packets(self, last_sent: Place) -> bool:
+        """Whether the capture would show packets from the server's host after its last Raft message."""
+        evidence, name, timing, last_ns = self._evidence, self._name, self._timing, last_sent.time_ns
+        ends = (end for link in evidence.links(name) for end in link.connections.ended(last_ns))
+        was_closed = any(-timing.reconnect_ns <= end.place.time_ns - last_ns <= timing.hung_ns for end in ends)
+        if was_closed or not evidence.sees_tcp:
+            return False
+        if evidence.is_traced(name):
+            return True
+        # A switch may have flooded a single message from a connection that is otherwise not visible.
+        was_steady = self._raft.within(last_ns - timing.following_ns, last_ns - thresholds.IN_FLIGHT_NS)
+        has_keep_alive = self._facts.estimated or evidence.at_port(name, "served").last_until(self._end.time_ns)
+        return name != self._facts.vantage and bool(was_steady and (has_keep_alive or self._is_owed_heartbeats()))
 
     def _is_owed_heartbeats(self) -> bool:
         """Whether the server is a voter of the capturing leader, which tries to reach it unless it has no route."""
