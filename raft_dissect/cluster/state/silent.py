@@ -10,6 +10,7 @@ from raft_dissect.cluster.network.evidence import SilentPeriod
 from raft_dissect.cluster.state.campaigns import campaigning
 from raft_dissect.cluster.state.causes import Episode, attempts
 from raft_dissect.cluster.state.quorum import quorum
+from raft_dissect.cluster.timing import SLOWEST, timing
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -168,7 +169,11 @@ class _Server:
     def as_former_leader(self) -> Iterator[Episode]:
         """Yield the periods in which a leader stopped sending heartbeats and responded to no candidate or client."""
         facts, evidence = self._facts, self._evidence
-        for first in [gap.first for gap in facts.leaderless] + [gap.first for gap in facts.leader_unknown]:
+        # Until the heartbeat interval is measured, a pause may be that of a healthy leader with slow timers.
+        is_timed = facts.estimated or facts.election_timeout_bounds[1] or len(facts.leaders) > 1
+        pause_ns = 0 if is_timed else timing(SLOWEST).pause_ns
+        gaps = [gap[:2] for gap in facts.leaderless] + [gap[:2] for gap in facts.leader_unknown]
+        for first in (first for first, last in gaps if last.time_ns - first.time_ns >= pause_ns):
             leader = facts.leader_at(first)
             gap = self._raft.gap_at(first.time_ns) if leader is not None and leader.leader == self._name else None
             if gap is None or self._closed_a_connection(first):
@@ -383,15 +388,15 @@ class _Server:
 
     def _owes_packets(self, last_sent: Place) -> bool:
         """Whether the capture would show packets from the server's host after its last Raft message."""
-        evidence, name, timing, last_ns = self._evidence, self._name, self._timing, last_sent.time_ns
+        evidence, name, timers, last_ns = self._evidence, self._name, self._timing, last_sent.time_ns
         ends = (end for link in evidence.links(name) for end in link.connections.ended(last_ns))
-        was_closed = any(-timing.reconnect_ns <= end.place.time_ns - last_ns <= timing.hung_ns for end in ends)
+        was_closed = any(-timers.reconnect_ns <= end.place.time_ns - last_ns <= timers.hung_ns for end in ends)
         if was_closed or not evidence.sees_tcp:
             return False
         if evidence.is_traced(name):
             return True
         # A switch may have flooded a single message from a connection that is otherwise not visible.
-        was_steady = self._raft.within(last_ns - timing.following_ns, last_ns - thresholds.IN_FLIGHT_NS)
+        was_steady = self._raft.within(last_ns - timers.following_ns, last_ns - thresholds.IN_FLIGHT_NS)
         has_keep_alive = self._facts.estimated or evidence.at_port(name, "served").last_until(self._end.time_ns)
         return name != self._facts.vantage and bool(was_steady and (has_keep_alive or self._is_owed_heartbeats()))
 
