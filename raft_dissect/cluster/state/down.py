@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from functools import cached_property
+from functools import cached_property, reduce
+from itertools import pairwise
+from operator import or_
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
@@ -28,6 +30,8 @@ def stopped(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns:
     traced = None if exits else next((event for server, event in evidence.lifecycle if server == name), None)
     if traced is not None and traced.kind != "started":
         return []  # a traced process is running until its exit is recorded
+    if not exits and (between := _between_sessions(name, evidence)):
+        return between
     server = _Server(facts, name, evidence, since_ns)
     # Several kinds of evidence may show one outage. The later ones here are stronger, and take precedence.
     episodes = (*server.disconnected(), *server.refusing_others(), *server.refusing())
@@ -39,6 +43,26 @@ def stopped(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns:
         and (traced is None or episode.begun < traced.place)
     ]
     return sorted([*exits, *inferred], key=lambda episode: episode.begun)
+
+
+def _between_sessions(name: ServerName, evidence: Evidence) -> list[Episode]:
+    """Return the outages of a spare that keeps exiting. It has no Raft traffic, and is tried too rarely to show each.
+
+    A port that is closed, open and closed again proves the restarts. The sessions of its host date them, if they all
+    end in between, and if no refusal falls into one.
+    """
+    if evidence.links(name):
+        return []
+    refused, end_ns = evidence.at_port(name, "refused"), evidence.end.time_ns
+    first, last = refused.first_from(evidence.since_ns), refused.last_until(end_ns)
+    if first is None or last is None or not evidence.at_port(name, "accepted").within(first.time_ns, last.time_ns):
+        return []
+    held = reduce(or_, (evidence.opened_from(host, "held") for host in evidence.hosts(name)), evidence.process(name))
+    gaps = [(gap.since, gap.until) for gap in held.gaps(first.time_ns, last.time_ns) if gap.since]
+    sessions = [(until.time_ns, since.time_ns) for (_, until), (since, _) in pairwise(gaps) if until]
+    if not sessions or any(b - a < thresholds.TOGETHER_NS or refused.within(a, b) for a, b in sessions):
+        return []
+    return [Episode(name, _REFUSED, since, since, until, "refused") for since, until in gaps]
 
 
 def closed_port(name: ServerName, evidence: Evidence) -> Place | None:
@@ -142,7 +166,14 @@ class _Server:
             if end.by_client == (link.sender == self._name) and since_ns <= end.place.time_ns <= until_ns
         ]
         is_sudden = any(is_inbound and end.place.time_ns <= last.time_ns + wait_ns for end, is_inbound in own)
-        return is_sudden and all(end.is_reset for end, _ in own)
+        return is_sudden and all(end.is_reset for end, _ in own) and not self._closed_a_session(begun)
+
+    def _closed_a_session(self, place: Place) -> bool:
+        """Whether the server's host closed one of its client connections at the same moment, as an exit does."""
+        routes = (route for client, _, route in self._evidence.contacts if client == self._name)
+        moment = range(place.time_ns - _SAME_MOMENT_NS, place.time_ns + _SAME_MOMENT_NS)
+        ends = (end for route in routes for end in route.ended(moment.start, moment.stop))
+        return any(end.by_client and not end.is_reset and end.place.time_ns in moment for end in ends)
 
     def refusing(self) -> Iterator[Episode]:
         """Yield the outages in which the server's host refused connections from other servers."""
