@@ -233,8 +233,7 @@ def _unresponsive(facts: ClusterFacts, absence: Absence) -> tuple[str, Advice]:
     evidence, name = f"it {'did' if absence.ended else 'does'} not respond", server(absence.server)
     if absence.causes == ("address_changed",):
         suspects = "Another host may have that address, or a firewall may reset its connections."
-        hosts = (found.new_host for found in facts.rebindings if found.server == absence.server)
-        if new_host := next(filter(None, hosts), None):
+        if new_host := facts.new_host(absence.server):
             suspects = f"It may have moved to {new_host}."
         return f"{evidence} at its address", Advice(f"check the address of {name}", suspects)
     if absence.evidence == "refused":

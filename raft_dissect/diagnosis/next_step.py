@@ -205,7 +205,9 @@ def _about_absence(facts: ClusterFacts, absence: Absence, findings: Sequence[Fin
     elif absence.kind == "unresponsive" and absence.evidence == "refused":
         default = Step("refuses connections", "start it, or if it is running, check its listener and its address")
     elif absence.causes == ("address_changed",):
-        default = Step("does not respond at its address", "check which host has that address")
+        host = facts.new_host(absence.server)
+        action = f"check whether it has moved to {host}" if host else "check which host has that address"
+        default = Step("does not respond at its address", action)
     remedies = (KINDS[finding.kind].remedy for finding in findings if absence.server in finding.servers[:1])
     return _about(absence.server, next(filter(None, remedies), default))
 

@@ -121,6 +121,9 @@ def condition(
     """Return the final condition of one cluster. `ports` and `least` are as for `conditions`."""
     ranked = sorted(root_causes, key=rank)
     found = _condition(_confirmed(facts, ports), ranked, least)
+    if found.state == "unknown":  # a member that vanished long ago leaves no other trace
+        hints = (Step(note.summary, note.action).text for note in ranked if note.kind == "unresolved_address")
+        found = found._replace(next_step=joined("; ", (*hints, found.next_step or "")) or None)
     absences = {
         absence.server: absence
         for absence in facts.absences

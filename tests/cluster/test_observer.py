@@ -123,3 +123,9 @@ def test_lost_segments_from_one_peer_do_not_hide_that_another_ignores_vote_reque
 def test_a_server_that_has_lost_contact_with_all_peers_does_not_report_a_healthy_cluster():
     (capture,) = (TEST_DATA / "drills").glob("13052-*/at3.process.whole.*")
     assert json.loads(run("health", "--json", str(capture)).out)["state"] != "healthy"
+
+
+def test_health_names_an_address_that_may_be_that_of_a_vanished_member():
+    assert "if a member uses 10.77.0.1, check" in " ".join(
+        run("health", str(OBSERVER / "address-changed.wire.pcap.xz")).out.split()
+    )

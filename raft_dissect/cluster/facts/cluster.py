@@ -164,6 +164,10 @@ class ClusterFacts(NamedTuple):
         """Return a server's absences that include any time from `first` to `last`."""
         return [absence for absence in self.absences if absence.server == name and absence.overlaps(first, last)]
 
+    def new_host(self, name: ServerName) -> str | None:
+        """Return the address to which a server may have moved; None if there is no sign of one."""
+        return next((found.new_host for found in self.rebindings if found.server == name and found.new_host), None)
+
     def is_joining(self, name: ServerName, until: Place) -> bool:
         """Whether a new replica may still have been receiving and persisting the whole database at a given time."""
         return any(new == name and until.time_ns - first.time_ns < STARTING_NS for new, first in self.newcomers)
