@@ -76,7 +76,7 @@ def run(options: argparse.Namespace) -> int:
 def _polls(
     run: Run, clusters: Clusters[Analysis], folding: Folding | None
 ) -> Iterator[tuple[Sequence[ClusterEvent], int, bool]]:
-    """Read the capture. For each tick, yield its events, its time, and whether it is the last tick."""
+    """Read the capture. For each tick with output, yield its events, its time, and whether it is the last tick."""
     from raft_dissect.events import Watch  # imported lazily: start-up time
     from raft_dissect.events.driver import WatchDriver
     from raft_dissect.events.watch import TICK_NS
@@ -87,7 +87,8 @@ def _polls(
         for now_ns, events in following.take(batch, tick_ns):
             if events:
                 run.names.learn_from(clusters.present())
-            yield events, now_ns, False
+            if events or (folding is not None and now_ns >= folding.due_ns()):
+                yield events, now_ns, False
     run.names.learn_from(clusters.present())
     yield watch.poll(run.end_ns, is_last=True), run.end_ns, True
 

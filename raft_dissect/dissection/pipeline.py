@@ -133,6 +133,7 @@ class Dissection:
         self._idle_until_ns = 0
         self._begun = False
         self._nothing = MessageBatch.of([])  # the result of most ticks
+        self._expired = MessageBatch.of([])
 
     def __repr__(self) -> str:
         return brief(self, "files", packets=self.statistics.packets)
@@ -292,7 +293,15 @@ class Dissection:
         for tick_ns in ticks:
             if not skips_idle or tick_ns == ticks[-1] or tick_ns >= self._idle_until_ns or tick_ns >= engine.timer_ns:
                 events = engine.pass_time(tick_ns)
-                yield MessageBatch.of(events) if events else self._nothing, tick_ns
+                yield self._of_timers(events) if events else self._nothing, tick_ns
+
+    def _of_timers(self, events: Sequence[Event]) -> MessageBatch:
+        """Return the events of a tick in a reused batch, because allocating the columns costs more than the events."""
+        self._expired.begin(b"", 0)
+        self._expired.ordinary = 0
+        for event in events:
+            self._expired.add(event)
+        return self._expired
 
     def _inside(self, batch: MessageBatch) -> MessageBatch:
         """Return the batch unchanged within the period. Before the period, keep only events that identify servers."""

@@ -80,9 +80,8 @@ def certain_events(
     """
     yield from _servers(facts, emitted)
     yield from _connections(facts, emitted)
-    for change in emitted.pending("term_change", facts.term_changes):
+    for change in emitted.appended("term_change", facts.term_changes):
         yield CertainEvent("term_change", change.place, change, (change.place, change.new), (change.server, change.new))
-        emitted.add("term_change", change)
     yield from _elections(facts, horizon, emitted)
     yield from _leaders(facts, horizon, endings, emitted)
     yield from _configurations(facts)
@@ -131,8 +130,7 @@ def _connections(facts: ClusterFacts, emitted: EmittedFacts) -> Iterator[Certain
     for path in emitted.pending("path", facts.paths):
         emitted.add("path", path)
         pair = path.sender, path.receiver
-        for event in emitted.pending(pair, path.events):
-            emitted.add(pair, event)
+        for event in emitted.appended(pair, path.events):
             kind = f"connection_{event.kind}"
             if kind in KINDS:
                 connection = ConnectionChange(path.sender, path.receiver, event)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from bisect import bisect_left
 from typing import TYPE_CHECKING
 
-from raft_dissect.events.pace import PAUSE_NS
 from raft_dissect.events.watch import TICK_NS
 from raft_dissect.util.units import NEVER_NS
 
@@ -44,23 +43,20 @@ class WatchDriver:
         """Consume a batch, and yield the polls up to its end."""
         if tick_ns is None:
             yield from self._take_ticks(batch)
+            arriving = self._arriving()
         elif tick_ns >= self._idle_until_ns or batch.rows or batch.others or self._arriving():
-            yield from self._take_tick(batch, tick_ns)
+            self._clusters.feed_batch(batch)
+            self._watch.note(batch)
+            arriving = self._arriving()
+            if arriving or tick_ns >= self._due():
+                yield tick_ns, self._watch.poll(tick_ns, arriving)
+            self._next_ns = tick_ns + TICK_NS
         else:
             self._next_ns = tick_ns + TICK_NS
             return
-        self._idle_until_ns = 0 if self._arriving() else self._due()
+        self._idle_until_ns = 0 if arriving else self._due()
         self._dissection.skip_idle_ticks(self._idle_until_ns)
         self._dissection.limit_read_ahead(self._watch.read_ahead_ns())
-
-    def _take_tick(self, batch: MessageBatch, tick_ns: int) -> Iterator[Poll]:
-        """Consume the batch that ends at a tick."""
-        self._clusters.feed_batch(batch)
-        self._watch.note(batch)
-        arriving = self._arriving()
-        if arriving or tick_ns >= self._due():
-            yield tick_ns, self._watch.poll(tick_ns, arriving)
-        self._next_ns = tick_ns + TICK_NS
 
     def _take_ticks(self, batch: MessageBatch) -> Iterator[Poll]:
         """Consume a batch that may span several ticks: tick by tick, or many at once while the traffic is steady."""
@@ -94,6 +90,8 @@ class WatchDriver:
             return row, row
         until_ns = min(self._watch.steady_until(batch, row, end), self._due_folded(), last_ns)
         until_ns -= until_ns % TICK_NS
+        if until_ns < self._next_ns:
+            return row, row
         end = bisect_left(batch.times, until_ns, row, end)
         cluster = self._clusters.only(batch, row, end)
         if cluster is None:
@@ -102,12 +100,7 @@ class WatchDriver:
         if row < end:
             until_ns = batch.times[row] - batch.times[row] % TICK_NS
         begin = bisect_left(batch.times, until_ns, first, row)
-        first = bisect_left(batch.times, until_ns - PAUSE_NS, first, begin)  # every sender has sent since then
-        while first < begin:
-            tick_ns = batch.times[first] - batch.times[first] % TICK_NS + TICK_NS
-            second = bisect_left(batch.times, tick_ns, first, begin)
-            self._watch.note_messages(batch, first, second)
-            first = second
+        self._watch.note_steady(batch, first, begin, until_ns)
         self._next_ns = until_ns + TICK_NS * (row < end)
         return begin, row
 
@@ -127,7 +120,8 @@ class WatchDriver:
 
     def _due(self) -> int:
         """Return the earliest time at which a poll may find something."""
-        return min(self._watch.due_ns(), self._due_folded())
+        due_ns = self._watch.due_ns()
+        return due_ns and min(due_ns, self._due_folded())
 
     def _due_folded(self) -> int:
         return NEVER_NS if self._folding is None else self._folding.due_ns()

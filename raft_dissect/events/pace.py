@@ -26,18 +26,21 @@ _RETURN_NS = 5_000_000_000
 class Pace:
     """Tracks the active senders, the ongoing conditions, and the latest event that was not a message."""
 
-    def __init__(self) -> None:
+    def __init__(self, tick_ns: int) -> None:
+        self._tick_ns = tick_ns
         self._last_message_ns: dict[object, int] = {}
         self._open: dict[tuple[str, object], int] = {}
         self._last_change_ns = 0
         self.silent_ns = 0
         """When a sender was last found silent, in nanoseconds since the epoch."""
+        self._is_silent = False
+        """Whether the latest poll found a silence, which lasts at least until the next message."""
         self._missed_ns = 0
         """When a sender last returned from a pause of `_MISSING_NS`."""
         self.was_steady = False
         """The latest result of `is_steady`. Any event other than a message from a known sender resets this flag."""
-        self.silent_from_ns = 0
-        """The time at which a sender's pause will reach `PAUSE_NS` if no more messages arrive.
+        self.due_ns = 0
+        """When the set of senders must be checked again, if no more messages arrive: a silence begins or expires.
 
         The value is 0 if a poll is needed now.
         """
@@ -45,37 +48,52 @@ class Pace:
     def note(self, batch: MessageBatch, row: int) -> None:
         """Record a batch's messages starting at `row`, and all of the batch's other events."""
         self.record_messages(batch, row, batch.rows)
-        for _, event in batch.others:
-            if not isinstance(event, MemberList) and not is_remark(event):
-                self.note_change(event.place.time_ns)
+        if batch.others:
+            changes = [
+                event.place.time_ns
+                for _, event in batch.others
+                if not (isinstance(event, MemberList) or is_remark(event))
+            ]
+            if changes:
+                self.note_change(max(changes))
 
-    def record_messages(self, batch: MessageBatch, row: int, end: int) -> None:
-        """Record the senders of the messages from `row` up to `end`."""
+    def record_messages(self, batch: MessageBatch, row: int, end: int, *, is_continuous: bool = False) -> None:
+        """Record the senders of the messages from `row` up to `end`.
+
+        `is_continuous` means that no sender has paused, although its preceding messages were not recorded.
+        """
         if row == end:
             return
+        if self._is_silent:
+            self.due_ns = 0
         last_ns = batch.times[end - 1]
-        senders = {_sender_key(stream) for stream in set(batch.streams[row:end])}
-        if not senders <= self._last_message_ns.keys():
-            self.note_change(last_ns)
-        if any(last_ns - self._last_message_ns.get(sender, 0) >= _MISSING_NS for sender in senders):
-            self._missed_ns = last_ns
-        self._last_message_ns.update(dict.fromkeys(senders, last_ns))
+        for sender in map(_sender_key, set(batch.streams[row:end])):
+            previous_ns = self._last_message_ns.get(sender)
+            if previous_ns is None:
+                self.note_change(last_ns)
+            if last_ns - (previous_ns or 0) >= _MISSING_NS and not is_continuous:
+                self._missed_ns = last_ns
+            self._last_message_ns[sender] = last_ns
 
-    def steady_until(self, batch: MessageBatch, row: int, end: int) -> int:
-        """Return the time at which a sender's pause first reaches `PAUSE_NS`; 0 if a sender is new.
+    def steady_until(self, batch: MessageBatch, row: int, end: int, since_ns: int) -> int:
+        """Return the time at which a sender's pause first reaches `PAUSE_NS`; 0 if a sender is new or silent.
 
-        The result assumes that no messages arrive other than the given ones.
+        The result assumes that no messages arrive other than the given ones. Each sender's current pause counts from
+        `since_ns` at the latest.
         """
+        if self._is_silent:
+            return 0
         numbers = {sender: number for number, sender in enumerate(self._last_message_ns)}
         senders = {stream: numbers.get(_sender_key(stream), -1) for stream in set(batch.streams[row:end])}
         if -1 in senders.values():
             return 0
-        return first_pause(batch, row, end, senders, list(self._last_message_ns.values()), PAUSE_NS) + PAUSE_NS
+        last_ns = [min(time_ns, since_ns) for time_ns in self._last_message_ns.values()]
+        return first_pause(batch, row, end, senders, last_ns, PAUSE_NS) + PAUSE_NS
 
     def note_change(self, time_ns: int) -> None:
         """Record something whose consequences may take a minute of polling to show."""
         self._last_change_ns = max(self._last_change_ns, time_ns)
-        self.was_steady, self.silent_from_ns = False, 0
+        self.was_steady, self.due_ns = False, 0
 
     def record_event(self, kind: str, about: object, now_ns: int) -> None:
         """Record an emitted event. `about` must be the same for the start and the end of a condition."""
@@ -92,9 +110,14 @@ class Pace:
 
     def is_steady(self, now_ns: int) -> bool:
         """Whether polling can pause: no sender is silent, no condition is ongoing, and no connection just changed."""
-        self.silent_from_ns = min(self._last_message_ns.values(), default=now_ns) + PAUSE_NS
-        if now_ns >= self.silent_from_ns:
-            self.silent_ns, self.silent_from_ns = now_ns, 0
+        oldest_ns = min(self._last_message_ns.values()) if self._last_message_ns else now_ns
+        if self._is_silent:  # a message at any earlier tick would have caused a poll
+            self.silent_ns = max(self.silent_ns, now_ns - self._tick_ns)
+        self._is_silent = now_ns >= oldest_ns + PAUSE_NS
+        self.due_ns = oldest_ns + (_OPEN_NS if self._is_silent else PAUSE_NS)
+        if self._is_silent:
+            self.silent_ns = now_ns
+        if now_ns - oldest_ns >= _OPEN_NS:
             self._last_message_ns = {
                 sender: time_ns for sender, time_ns in self._last_message_ns.items() if now_ns - time_ns < _OPEN_NS
             }

@@ -57,11 +57,18 @@ class Throttle:
         """Whether the latest poll found the cluster in sustained churn."""
         return self._level > _BURST
 
-    def until_ns(self) -> int:
+    def led_ns(self) -> int:
+        """Return the time of the leader's latest message while polls are delayed; otherwise 0."""
+        leader = self._leaders.latest() if self._until_ns else None
+        return 0 if leader is None else leader.last_ns
+
+    def until_ns(self, *, keeps_leading: bool = False) -> int:
         """Return the time before which no poll is made; 0 if polls are not delayed.
 
         The delay ends as soon as the leader falls silent, because the silence is reported only if a poll occurs while
-        it lasts.
+        it lasts. With `keeps_leading`, the caller rules out such a silence.
         """
-        leader = self._leaders.latest() if self._until_ns else None
-        return 0 if leader is None else min(self._until_ns, leader.last_ns + PAUSE_NS)
+        led_ns = self.led_ns()
+        if not led_ns:
+            return 0
+        return self._until_ns if keeps_leading else min(self._until_ns, led_ns + PAUSE_NS)

@@ -11,7 +11,7 @@ from raft_dissect.events.encrypted import Estimates
 from raft_dissect.events.finished import EmittedFacts
 from raft_dissect.events.folding import topic_of
 from raft_dissect.events.kinds import ClusterEvent, EstimatedLeader
-from raft_dissect.events.pace import Pace
+from raft_dissect.events.pace import PAUSE_NS, Pace
 from raft_dissect.events.throttle import MAX_DELAY_NS, Throttle
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Diagnostic
@@ -62,6 +62,7 @@ _EVENT_DIAGNOSTICS = (
     *_OF_INTERFACES,
 )
 """Diagnostics that are emitted as events. All others are consequences of these, or are reported as part of a fact."""
+_place_of = attrgetter("place")
 
 
 class Analyses(Protocol):
@@ -126,13 +127,15 @@ class Watch:
         self._endings: Endings = {}
         self._clusters: dict[Analysis, _ClusterState] = {}
         self._gates: dict[Analysis | EncryptedAnalysis, Gate] = {}
+        self._present: Sequence[Analysis] = ()
+        """The clusters of the latest poll."""
         self._orphans: list[Gate] = []
         """The gates of clusters that are no longer present, until another cluster adopts their verdicts."""
         self._leader_ns: dict[EncryptedAnalysis, int] = {}
         """When the last emitted leadership of each estimated cluster began."""
         self._waiting: list[ClusterEvent] = []
         self._gaps: dict[tuple[str, int | None], int] = {}
-        self._pace = Pace()
+        self._pace = Pace(TICK_NS)
         self._forgot_ns = 0
         self._before_ns = 0
         self._complete_ns = 0
@@ -151,21 +154,33 @@ class Watch:
         """Record the messages from `row` up to `end`, ignoring the batch's other events."""
         self._pace.record_messages(batch, row, end)
 
+    def note_steady(self, batch: MessageBatch, row: int, end: int, until_ns: int) -> None:
+        """Record messages of several ticks, during which no sender paused before `until_ns`."""
+        row = bisect_left(batch.times, until_ns - PAUSE_NS, row, end)  # every sender has sent since then
+        while row < end:
+            tick_ns = batch.times[row] - batch.times[row] % TICK_NS + TICK_NS
+            first, row = row, bisect_left(batch.times, tick_ns, row, end)
+            self._pace.record_messages(batch, first, row, is_continuous=True)
+
     def steady_until(self, batch: MessageBatch, row: int, end: int) -> int:
         """Return the value that `due_ns` would have after these messages, if all are steady-state messages."""
         forget_ns = self._forgot_ns + _FORGET_NS
         end = bisect_left(batch.times, forget_ns, row, end)
-        return forget_ns if row == end else min(self._pace.steady_until(batch, row, end), forget_ns, self._pending_ns())
+        if row == end:
+            return forget_ns
+        # A leader is a sender too, so its silence ends the steady period before it ends a throttle's delay.
+        led_ns = min([state.throttle.led_ns() or NEVER_NS for state in self._clusters.values()], default=NEVER_NS)
+        return min(self._pace.steady_until(batch, row, end, led_ns), forget_ns, self._pending_ns(keeps_leading=True))
 
     def due_ns(self) -> int:
         """Return the earliest time at which a poll may find something, if only steady-state messages arrive."""
-        if self._waiting:
+        if self._waiting or (self._clusters and not self._pace.due_ns):
             return 0
         if not self._clusters:
             if self.estimated is None or self._analyses.present():
                 return 0
             return min(self.estimated.due_ns(), self._forgot_ns + _FORGET_NS)
-        return min(self._pace.silent_from_ns, self._forgot_ns + _FORGET_NS, self._pending_ns())
+        return min(self._pace.due_ns, self._forgot_ns + _FORGET_NS, self._pending_ns())
 
     def read_ahead_ns(self) -> int:
         """Return the time up to which packets can be read ahead of the polls.
@@ -175,11 +190,12 @@ class Watch:
         due_ns = NEVER_NS
         for analysis, state in self._clusters.items() if self.estimated is not None else ():
             if gate := self._gates.get(analysis):
-                diagnosis_ns = self._diagnosis_ns(analysis, state) if self._pace.was_steady else gate.due_ns
+                is_scheduled = self._pace.was_steady or state.is_only_churn
+                diagnosis_ns = self._diagnosis_ns(analysis, state) if is_scheduled else gate.due_ns
                 due_ns = min(due_ns, diagnosis_ns, self._forgot_ns + _FORGET_NS)
         return due_ns
 
-    def _pending_ns(self) -> int:
+    def _pending_ns(self, *, keeps_leading: bool = False) -> int:
         """Return the time at which the next poll for pending changes, timeouts or findings is due."""
         due_ns = NEVER_NS
         for analysis in self._analyses.present():
@@ -187,9 +203,11 @@ class Watch:
             if state is None:
                 return 0
             if state.change_count != analysis.change_count:
-                due_ns = min(due_ns, state.throttle.until_ns())
+                due_ns = min(due_ns, state.throttle.until_ns(keeps_leading=keeps_leading))
             elif not self._pace.was_steady:
-                due_ns = min(due_ns, max(self._next_poll_ns(state), state.throttle.until_ns()))
+                due_ns = min(
+                    due_ns, max(self._next_poll_ns(state), state.throttle.until_ns(keeps_leading=keeps_leading))
+                )
             due_ns = min(due_ns, self._diagnosis_ns(analysis, state))
         return due_ns
 
@@ -208,8 +226,11 @@ class Watch:
         """
         analyses = self._analyses.present()
         is_steady, has_waiting = self._pace.is_steady(now_ns), bool(self._waiting)
-        if analyses:
+        if analyses and analyses != self._present:
             self._retire(analyses)
+            if self.estimated is not None:
+                self.estimated.stop()
+        self._present = tuple(analyses)
         for number, analysis in enumerate(analyses):
             state = self._clusters.get(analysis) or self._clusters.setdefault(analysis, _ClusterState(analysis, now_ns))
             if len(analyses) > 1 and now_ns - state.since_ns < _JOINING_NS:
@@ -224,7 +245,7 @@ class Watch:
                 continue
             events = sorted(
                 self._poll(analysis, state, Horizon(now_ns, self._complete_ns, is_last), number),
-                key=attrgetter("place"),
+                key=_place_of,
             )
             state.throttle.record(now_ns, events)
             self._waiting += events
@@ -234,7 +255,7 @@ class Watch:
             self._arriving(arrival.message, analyses)
         if now_ns - self._forgot_ns >= _FORGET_NS:
             self._forget(now_ns)
-        found, self._waiting = sorted(self._waiting, key=attrgetter("place")), []
+        found, self._waiting = sorted(self._waiting, key=_place_of), []
         return found
 
     def _gate(self, analysis: Analysis | EncryptedAnalysis, facts: ClusterFacts) -> Gate:
@@ -280,7 +301,6 @@ class Watch:
         if not analyses:
             yield from self._poll_estimates(self.estimated, now_ns, is_last=is_last)
             return
-        self.estimated.stop()
         for number, analysis in enumerate(analyses):
             state = self._clusters[analysis]
             is_due = now_ns >= self._diagnosis_ns(analysis, state) or self._is_review_due(analysis, state, now_ns)
@@ -327,6 +347,8 @@ class Watch:
         if facts is None:
             return
         yield from self._new(certain_events(facts, horizon, self._endings, state.emitted), number)
+        if state.is_only_churn and not self._orphans:
+            return  # no outage is open, and these facts have no absences
         gate = self._gate(analysis, facts)
         for event in gate.outages(facts, horizon, number):
             self._pace.record_event(event.kind, topic_of(event), event.place.time_ns)

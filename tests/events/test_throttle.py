@@ -115,3 +115,16 @@ def test_churn_alone_is_not_diagnosed_but_a_server_that_dies_meanwhile_is(monkey
     (now_ns,) = [now_ns for event, now_ns in emitted(packets) if event.kind == "server_missing"]
     assert ms(now_ns) <= 112_100
     assert not [end for end in times if 70_000 < ms(end.time_ns) < 100_000]
+
+
+def test_skipped_heartbeats_hide_no_silence_of_the_leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raft_dissect.cluster.clusters._MAX_EVENTS", 10)  # ticks are skipped only after that many
+    monkeypatch.setattr("raft_dissect.events.throttle._BURST", 0)
+    script = churn(50)
+    for pause_ms in (700, 1200, 2500):
+        heartbeats(script, 4).wait(pause_ms)
+    path = tmp_path / "pauses.pcap"
+    path.write_bytes(pcap(*heartbeats(script, 12).packets()))
+    found = [(event, now_ns) for now_ns, events in polls(path) for event in events]
+    assert "leader_returned" in [event.kind for event, _ in found]
+    assert found == emitted(path)
