@@ -60,7 +60,8 @@ class Listener(Protocol):
 
 def feed_batch(listener: Listener, batch: MessageBatch, row: int = 0) -> None:
     for before, event in batch.others:
-        listener.feed_rows(batch, row, before)
+        if row < before:
+            listener.feed_rows(batch, row, before)
         listener.feed(event)
         row = before
     listener.feed_rows(batch, row, batch.rows)
@@ -113,6 +114,7 @@ class Clusters(Generic[L]):
         self._ports: dict[str, set[int]] = {}  # host: its listening ports
         self._same_process: dict[str, tuple[str, ...]] = {}  # host: all addresses of the traced process that uses it
         self._anonymous: dict[Stream, _Cluster[L]] = {}  # streams with an unknown sender, oldest first
+        self._routes: dict[object, None] = {}  # the addresses and handshakes of streams with a known sender
         self._ended: list[Stream] = []  # closed in the latest batch; callers may still look them up
         self._live: list[_Cluster[L]] = []
         self._failures: deque[Event] = deque(maxlen=_MAX_FAILURES)
@@ -186,7 +188,7 @@ class Clusters(Generic[L]):
         """Return the listeners of the clusters known so far. Some of these clusters may still be merged."""
         if len(self._live) > 1:
             self._join_anonymous()
-        return self._in_order()
+        return self._ordered or self._in_order()
 
     def parts(self) -> tuple[frozenset[int], ...]:
         """Return a stable identity for each cluster: its number plus the numbers of the clusters merged into it."""
@@ -231,6 +233,10 @@ class Clusters(Generic[L]):
     def _place(self, stream: Stream) -> None:
         # All connections of a traced process belong to one server, whichever of its addresses they come from.
         own = self._same_process.get(stream.source.host, ())
+        route = stream.source.host, stream.destination, stream.handshake, own
+        if len(self._live) == 1 and route in self._routes:  # a reconnection adds no address, and nothing can be merged
+            self._clusters[stream] = self._live[0]
+            return
         keys = [*keys_of(stream), *(str(Endpoint(host, stream.destination.port)) for host in own)]
         found = {self._listening[key].root for key in keys if key in self._listening}
         found |= {cluster for cluster in self._live if any(cluster.analysis.knows(key) for key in keys)}
@@ -242,6 +248,7 @@ class Clusters(Generic[L]):
         port = port_of(stream)
         if port is not None:
             self._listens(Endpoint(stream.source.host, port))
+            put(self._routes, route, None)
         else:
             self._anonymous[stream] = cluster
             self._find_sender(stream, stream.destination.port)
@@ -418,8 +425,8 @@ def _stream_of(event: Event) -> Stream | None:
 
 def _is_failure(event: Event) -> bool:
     """Whether an event concerns the reachability of a host, which may or may not be a cluster member."""
-    return isinstance(event, (HostNotice, ProcessEvent)) or (
-        isinstance(event, TransportEvent) and event.kind in _FAILURES
+    return (
+        event.kind in _FAILURES if isinstance(event, TransportEvent) else isinstance(event, (HostNotice, ProcessEvent))
     )
 
 

@@ -17,6 +17,7 @@ def split(address: str) -> tuple[str, str]:
     return host.strip("[]"), port
 
 
+@lru_cache(maxsize=256)
 def port_number(address: str) -> int | None:
     """Return the port of an address; None if it has no valid one."""
     port = split(address)[1]

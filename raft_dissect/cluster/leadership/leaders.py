@@ -138,7 +138,11 @@ class Leaders:
 
     def latest(self) -> LeaderTerm | None:
         """Return the leadership with the highest term among those that may still be active."""
-        return max(self._current.values(), key=_term_of, default=None)
+        latest = None
+        for leader_term in self._current.values():  # faster than `max`, and runs at every tick under churn
+            if latest is None or leader_term.term > latest.term:
+                latest = leader_term
+        return latest
 
     def last_of(self, server: Server) -> Place | None:
         """Return a server's last message as leader, unless it is known to have stepped down."""
@@ -239,7 +243,6 @@ def _successors(leaders: Iterable[tuple[int, Place]]) -> dict[int, Place | None]
     return found
 
 
-_term_of = attrgetter("term")
 _first_of = attrgetter("first")
 
 

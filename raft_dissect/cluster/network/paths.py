@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
 from collections import Counter
-from itertools import chain
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
@@ -313,7 +312,7 @@ class Paths:
         return tuple(self._cache.get(list(merged), versions, make, None if timed else since_ns))
 
     def _ends(self, stream: Stream) -> tuple[Server, Server]:
-        return _resolved((self._servers.sender(stream), self._servers.receiver(stream)))
+        return self._servers.sender(stream).resolved, self._servers.receiver(stream).resolved
 
     def _path(self, stream: Stream) -> _Path:
         ends = self._ends(stream)
@@ -371,12 +370,24 @@ def _fact(
     since_ns: int | None,
     timed: bool,
 ) -> PathFact:
-    parts = [*(path.events for path in paths), *failed]
-    given = [tail_since(part.kept, _last_of, since_ns, _MIN_POLLED_EVENTS) for part in parts]
-    cut = [some[0].place for path, some in zip(paths, given, strict=False) if len(some) < len(path.events.kept)]
-    holes = [path.events.hole for path in paths if path.events.hole is not None]
-    events = sorted(chain.from_iterable(given), key=attrgetter("place"))
-    places = [path.first for path in paths if path.first is not None] + [event.place for event in events[:1]]
+    parts = [path.events for path in paths] + failed
+    events: list[PathEvent] = []
+    firsts, cut, holes = [], [], []
+    segments = sum(map(_segments_of, streams))
+    for path in paths:
+        recent = tail_since(path.events.kept, _last_of, since_ns, _MIN_POLLED_EVENTS)
+        events += recent
+        segments += path.segments
+        if len(recent) < len(path.events.kept):
+            cut.append(recent[0].place)
+        if path.events.hole is not None:
+            holes.append(path.events.hole)
+        if path.first is not None:
+            firsts.append(path.first)
+    for part in failed:
+        events += tail_since(part.kept, _last_of, since_ns, _MIN_POLLED_EVENTS)
+    events.sort(key=_place_of)
+    firsts += map(_place_of, events[:1])
     counts = parts[0].counts if len(parts) == 1 else sum((Counter(part.counts) for part in parts), Counter())
     sender, receiver = pair
     return PathFact(
@@ -387,19 +398,20 @@ def _fact(
         counts.get("unanswered", 0),
         counts.get("reset", 0),
         counts.get("closed", 0),
-        sum(path.segments for path in paths) + sum(stream.segments for stream in streams),
+        segments,
         counts.get("retransmissions", 0),
         counts.get("zero_window", 0),
         _round_trips(paths, streams).spread(1e9) if timed else None,
         tuple(events),
-        min(places, default=end),
+        min(firsts or [end]),
         max(cut + [last for _, last in holes], default=None),
         min(holes)[0] if holes and not cut else None,
     )
 
 
-def _last_of(event: PathEvent) -> int:
-    return event.last.time_ns
+_last_of = attrgetter("last.time_ns")
+_place_of = attrgetter("place")
+_segments_of = attrgetter("segments")
 
 
 def _round_trips(paths: Iterable[_Path], streams: Iterable[Stream]) -> Histogram:

@@ -41,12 +41,15 @@ class Server:
         "addresses",
         "first_seen",
         "handshake",
+        "has_absorbed",
         "host",
         "id",
         "known_by",
         "labels",
         "last_seen",
         "merged",
+        "name",
+        "resolved",
         "roles",
         "sending_host",
     )
@@ -56,6 +59,11 @@ class Server:
         self.id: int | None = None
         self.merged: Server | None = None
         """The server that this one was merged into."""
+        self.has_absorbed = False
+        self.resolved = self
+        """Like `merged`, but this server if it was never merged."""
+        self.name: ServerName = host
+        """The name used in facts: the server's id if known, otherwise its host."""
         self.addresses: list[str] = []
         self.roles: list[str | int] = []
         self.handshake: str | None = None
@@ -67,20 +75,11 @@ class Server:
         self.labels: frozenset[str] = frozenset()
         """The wire formats that match the server's messages; empty if no message narrows them down."""
 
-    @property
-    def name(self) -> ServerName:
-        """The name used in facts: the server's id if known, otherwise its host."""
-        if self.merged is not None:
-            return self.merged.name
-        return self.host if self.id is None else self.id
-
-    @property
-    def resolved(self) -> Server:
-        """The server at the end of the chain of merges; this server if it was never merged."""
-        return self.merged.resolved if self.merged is not None else self
-
     def absorb(self, other: Server) -> None:
-        other.merged = self
+        """Merge a server without an id into this one, which has an id. Merges therefore never form a chain."""
+        other.merged = other.resolved = self
+        other.name = self.name
+        self.has_absorbed = True
         self.known(other.known_by)
         self.sending_host = self.sending_host or other.sending_host
         for place in (other.first_seen, other.last_seen):
@@ -268,7 +267,7 @@ class Servers:
     def _identified(self, id_: int, host: str, address: str) -> Server:
         """Return the server with an id, and merge into it any server that was known only by its host or address."""
         server = self._by_id.get(id_)
-        for name in (host, address, str(self.directory.listener(address))):
+        for name in (host, address, str(self.directory.listener(address))) if self._unknown else ():
             unknown = self._unknown.pop(name, None)
             if unknown is None:
                 continue
@@ -276,11 +275,12 @@ class Servers:
             self.directory.rename(name, id_)
             if server is None:
                 server = unknown
+                server.name = id_
             else:
                 server.absorb(unknown)
         if server is None:
             server = Server(host)
-        server.id = id_
+        server.id = server.name = id_
         self._by_id[id_] = server
         return server
 

@@ -129,8 +129,9 @@ class Restarts:
         connections = self._servers.get(server)
         if connections is None:
             connections = self._servers[server] = _Connections()
-        for other in [known for known in self._servers if known.merged is not None and known.resolved is server]:
-            connections.absorb(self._servers.pop(other))
+        if server.has_absorbed:
+            for other in [known for known in self._servers if known.merged is server]:
+                connections.absorb(self._servers.pop(other))
         return connections
 
     def forget(self, before_ns: int) -> None:
