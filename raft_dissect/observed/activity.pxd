@@ -1,6 +1,35 @@
 # C types for the compiled build of activity.py.
 
+import cython
+
+cdef bint COMPILED
 cdef long long _PAUSE_NS
+cdef object _new_tuple
+
+
+cdef class Timeline:
+    cdef public list edges
+    cdef Py_ssize_t _cursor
+
+    @cython.locals(low=Py_ssize_t, high=Py_ssize_t, middle=Py_ssize_t)
+    cdef Py_ssize_t _count_before(self, time_ns) except -1
+
+    @cython.locals(low=Py_ssize_t, high=Py_ssize_t)
+    cpdef add(self, first, last, join_ns=*)
+
+    @cython.locals(number=Py_ssize_t)
+    cpdef last_until(self, time_ns)
+
+    @cython.locals(number=Py_ssize_t)
+    cpdef first_from(self, time_ns)
+
+
+cdef class _Joined(Timeline):
+    cdef object _pause_ns
+
+    cdef bint _is_in_pause(self, time_ns) except -1
+    cpdef last_until(self, time_ns)
+    cpdef first_from(self, time_ns)
 
 
 cdef class Activity:

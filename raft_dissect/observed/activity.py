@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left
 
 from raft_dissect.values.messages import Place
 
+COMPILED = not __file__.endswith(".py")
+_new_tuple = tuple.__new__  # twice as fast as the constructor of a named tuple
 PAUSE_NS = 1_250_000_000
 """The shortest pause that is recorded. A healthy dqlite leader can be silent for two heartbeat intervals (1 s)."""
 _PAUSE_NS = PAUSE_NS  # a C constant in the compiled build
@@ -16,19 +18,40 @@ MAX_INTERVALS = 8192
 class Timeline:
     """Disjoint intervals in chronological order."""
 
-    __slots__ = ("edges",)
+    __slots__ = ("_cursor", "edges")
 
     def __init__(self) -> None:
         self.edges: list[Place] = []
         """The first and the last packet of each interval, alternating."""
+        self._cursor = 0
+        """The result of the latest search, which the next one often repeats."""
+
+    def _count_before(self, time_ns: int) -> int:
+        """Return the number of edges before a time."""
+        edges = self.edges
+        if not COMPILED:
+            return bisect_left(edges, (time_ns,))
+        low = high = min(self._cursor, len(edges))
+        if low and edges[low - 1][0] >= time_ns:
+            low = 0
+        elif high < len(edges) and edges[high][0] < time_ns:
+            high = len(edges)
+        while low < high:  # in C, comparing the times is faster than comparing tuples
+            middle = (low + high) // 2
+            if edges[middle][0] < time_ns:
+                low = middle + 1
+            else:
+                high = middle
+        self._cursor = low
+        return low
 
     def add(self, first: Place, last: Place, join_ns: int = 0) -> None:
         """Add an interval, and merge it with any existing interval that is at most `join_ns` away."""
         edges = self.edges
         low = high = len(edges)
         if edges and edges[-1][0] >= first[0] - join_ns:  # otherwise it follows all intervals, as most do
-            low = bisect_left(edges, (first[0] - join_ns,))
-            high = bisect_right(edges, (last[0] + join_ns + 1,))
+            low = self._count_before(first[0] - join_ns)
+            high = self._count_before(last[0] + join_ns + 1)
             low, high = low - low % 2, high + high % 2
         if low < high:
             first, last = min(first, edges[low]), max(last, edges[high - 1])
@@ -48,7 +71,7 @@ class Timeline:
 
     def intervals(self, since_ns: int = 0) -> list[tuple[Place, Place]]:
         """Return the intervals that end at or after `since_ns`."""
-        start = bisect_left(self.edges, (since_ns,)) // 2 * 2
+        start = self._count_before(since_ns) // 2 * 2
         return list(zip(self.edges[start::2], self.edges[start + 1 :: 2], strict=True))
 
     def last_until(self, time_ns: int) -> Place | None:
@@ -56,9 +79,9 @@ class Timeline:
 
         If `time_ns` is inside an interval, the result is `time_ns` itself, with frame number 0.
         """
-        number = bisect_left(self.edges, (time_ns + 1,))
+        number = self._count_before(time_ns + 1)
         if number % 2 and self.edges[number - 1][0] < time_ns:
-            return Place(time_ns, 0)
+            return _new_tuple(Place, (time_ns, 0, 0))
         return self.edges[number - 1] if number else None
 
     def first_from(self, time_ns: int) -> Place | None:
@@ -66,19 +89,19 @@ class Timeline:
 
         If `time_ns` is inside an interval, the result is `time_ns` itself, with frame number 0.
         """
-        number = bisect_left(self.edges, (time_ns,))
+        number = self._count_before(time_ns)
         if number % 2 and self.edges[number][0] > time_ns:
-            return Place(time_ns, 0)
+            return _new_tuple(Place, (time_ns, 0, 0))
         return self.edges[number] if number < len(self.edges) else None
 
     def end_of(self, time_ns: int) -> int:
         """Return the end of the interval that contains `time_ns`, or `time_ns` itself if there is none."""
-        number = bisect_left(self.edges, (time_ns + 1,))
+        number = self._count_before(time_ns + 1)
         return self.edges[number][0] if number % 2 else time_ns
 
     def forget(self, before_ns: int) -> None:
         """Drop the intervals that ended before `before_ns`, except the last one, which marks the start of a pause."""
-        del self.edges[: max(bisect_left(self.edges, (before_ns,)) // 2 * 2 - 2, 0)]
+        del self.edges[: max(self._count_before(before_ns) // 2 * 2 - 2, 0)]
 
 
 class _Joined(Timeline):
@@ -87,10 +110,10 @@ class _Joined(Timeline):
     __slots__ = ("_pause_ns",)
 
     def __init__(self, timeline: Timeline, pause_ns: int) -> None:
-        self.edges, self._pause_ns = timeline.edges, pause_ns
+        self.edges, self._cursor, self._pause_ns = timeline.edges, 0, pause_ns
 
     def _is_in_pause(self, time_ns: int) -> bool:
-        edges, number = self.edges, bisect_left(self.edges, (time_ns,))
+        edges, number = self.edges, self._count_before(time_ns)
         return 0 < number < len(edges) and time_ns < edges[number][0] <= edges[number - 1][0] + self._pause_ns
 
     def intervals(self, since_ns: int = 0) -> list[tuple[Place, Place]]:
@@ -106,7 +129,7 @@ class _Joined(Timeline):
         return Place(time_ns, 0) if self._is_in_pause(time_ns) else Timeline.first_from(self, time_ns)
 
     def end_of(self, time_ns: int) -> int:
-        edges, number = self.edges, bisect_left(self.edges, (time_ns + 1,))
+        edges, number = self.edges, self._count_before(time_ns + 1)
         while 0 < number < len(edges) and (number % 2 or edges[number][0] - edges[number - 1][0] <= self._pause_ns):
             time_ns, number = edges[number][0], number + 1
         return time_ns
@@ -127,7 +150,7 @@ class Activity:
         if self._first is None or time_ns > self.last_ns + _PAUSE_NS:
             if self._first is not None:
                 self.timeline()
-            self._first = Place(time_ns, frame, file)
+            self._first = _new_tuple(Place, (time_ns, frame, file))
         elif time_ns < self.last_ns:
             return
         self.last_ns = time_ns
@@ -151,5 +174,5 @@ class Activity:
             self._timeline = Timeline()
         edges, last = self._timeline.edges, (self.last_ns, self._last_frame, self._last_file)
         if self._first is not None and not (edges and edges[-1] == last):
-            self._timeline.add(self._first, Place(*last))
+            self._timeline.add(self._first, _new_tuple(Place, last))
         return self._timeline

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections import deque
-from operator import attrgetter
 from sys import intern
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
@@ -75,7 +74,6 @@ EvidenceKind = Literal[
 _PAYLOAD_KINDS: tuple[EvidenceKind, ...] = ("sent", "served")
 _INTERVAL_KINDS: tuple[EvidenceKind, ...] = ("accepted", "lived", "held", "brief", "greeted", "stalled")
 """The kinds of evidence of which a connection provides at most one interval."""
-_is_over = attrgetter("is_over")
 
 
 class End(NamedTuple):
@@ -343,7 +341,9 @@ class Connections:
         """
         self._reduce()
         ending = [connection.end for connection in self.open if connection.end and not connection.is_brief]
-        first, last = bisect_left(self.ends, ((since_ns,),)), bisect_left(self.ends, ((until_ns + 1,),))
+        first = last = bisect_left(self.ends, ((since_ns,),))
+        while last < len(self.ends) and self.ends[last].place.time_ns <= until_ns:  # most periods are short
+            last += 1
         return sorted(self.ends[max(first - 1, 0) : last] + ending)
 
     def forget(self, before_ns: int) -> None:
@@ -361,24 +361,30 @@ class Connections:
         return self._finished.get(evidence_kind) or self._finished.setdefault(evidence_kind, Timeline())
 
     def _reduce(self) -> None:
-        if not any(map(_is_over, self.open)):
-            return
-        finished = [connection for connection in self.open if connection.is_over]
-        self.open = [connection for connection in self.open if not connection.is_over]
-        for connection in finished:
-            for evidence_kind in _PAYLOAD_KINDS:
-                if timeline := connection.timeline(evidence_kind):
-                    self._timeline(evidence_kind).update(timeline, PAUSE_NS)
-            for evidence_kind in _INTERVAL_KINDS:
-                if places := connection.places(evidence_kind):
-                    self._timeline(evidence_kind).add(min(places), max(places))
-            if connection.round_trips is not None:
-                self._round_trips = self._round_trips or Histogram()
-                self._round_trips.merge(connection.round_trips)
-            if connection.end is not None and not connection.is_brief:
-                self.ends = self.ends or []
-                insort(self.ends, connection.end)
-        del self.ends[:-MAX_MARKS]
+        has_finished = False
+        for connection in self.open:
+            if connection.is_over:
+                has_finished = True
+                self._absorb(connection)
+        if has_finished:
+            self.open = [other for other in self.open if not other.is_over]
+            del self.ends[:-MAX_MARKS]
+
+    def _absorb(self, connection: ObservedConnection) -> None:
+        """Add the evidence of a finished connection to the timelines."""
+        for evidence_kind in _PAYLOAD_KINDS:
+            if timeline := connection.timeline(evidence_kind):
+                self._timeline(evidence_kind).update(timeline, PAUSE_NS)
+        for evidence_kind in _INTERVAL_KINDS:
+            if places := connection.places(evidence_kind):
+                places.sort()
+                self._timeline(evidence_kind).add(places[0], places[-1])
+        if connection.round_trips is not None:
+            self._round_trips = self._round_trips or Histogram()
+            self._round_trips.merge(connection.round_trips)
+        if connection.end is not None and not connection.is_brief:
+            self.ends = self.ends or []
+            insort(self.ends, connection.end)
 
 
 class Observations:

@@ -68,7 +68,8 @@ class Buffer:
             segments.popleft()
 
     def clear(self) -> None:
-        self.drop(len(self.content))
+        if self.content is not _EMPTY:
+            self.drop(len(self.content))
 
     def retract(self, position: int) -> int:
         """Discard the bytes from `position` on, and return the position of the next expected byte."""

@@ -131,7 +131,8 @@ class Connection:
         """Drop the directions, so that a remaining reference to the connection does not keep them in memory."""
         for direction in self.directions:
             del direction.connection, direction.peer
-        del self.there, self.back
+        for name in ("there", "back"):
+            delattr(self, name)  # Cython does not compile `del` for a typed attribute
         self.client = None
 
     @property
@@ -186,9 +187,7 @@ def eviction_key(connection: Connection) -> tuple[bool, bool, int]:
 
 
 def reuses_ports(direction: Direction, segment: Segment) -> bool:
-    """Whether a segment is the SYN of a new connection between the same addresses and ports."""
-    if not segment.flags & SYN:
-        return False
+    """Whether a SYN opens a new connection between the same addresses and ports."""
     if direction.reassembly.contradicts_start(segment.sequence):
         return not _is_second_syn_ack(direction, segment)
     # The client's SYN comes before everything that the server sends.

@@ -66,6 +66,7 @@ MAX_HELD = 32 * 1024 * 1024
 MAX_CONNECTIONS = 50_000
 """Maximum number of tracked connections, at about 4 KiB each. A port scan opens many empty ones."""
 
+_new_tuple = tuple.__new__  # twice as fast as the constructor of a named tuple
 _MAX_TICKS = 3000
 """Maximum number of ticks of capture time that one batch may span."""
 _MAX_WAITING = 6
@@ -372,7 +373,7 @@ class Engine:
         if isinstance(found, Segment):
             if found.key not in self._directions:
                 self._notices.opened(packet, found)
-            self._segment(found, Place(packet.time_ns, packet.frame, packet.file))
+            self._segment(found, _new_tuple(Place, (packet.time_ns, packet.frame, packet.file)))
         elif found is not None:
             self.statistics.skipped[found] += 1
             self._notices.feed(packet)
@@ -396,21 +397,21 @@ class Engine:
             self.statistics.unfinished += 1
 
     def _segment(self, segment: Segment, place: Place) -> None:
-        direction = self._directions.get(segment.key)
-        if direction is None or reuses_ports(direction, segment):
+        direction, flags = self._directions.get(segment.key), segment.flags
+        if direction is None or (flags & SYN and reuses_ports(direction, segment)):
             direction = self._open(segment.key, direction, place)
-        elif self._transport.is_syn_after_refusal(direction, segment, place):
+        elif flags & SYN and self._transport.is_syn_after_refusal(direction, segment, place):
             direction = self._open(segment.key, direction, place, direction.connection.there.stream.number)
         connection = direction.connection
-        if segment.flags & SYN and segment.is_probe:
+        if flags & SYN and segment.is_probe:
             connection.ignored = True
             connection.update_fast_mode()
             self._notices.probed(direction.stream.source, direction.stream.destination.host, place.time_ns)
         # A traced process also sees a connection end on a timeout, which does not prove that the peer is up.
-        if not (segment.flags & (FIN | RST) and segment.has_synthesized_header and self.observations.sees_tcp):
+        if not (flags & (FIN | RST) and segment.has_synthesized_header and self.observations.sees_tcp):
             direction.host.note_packet(place)
         direction.catch_up()
-        if segment.flags & SYN:
+        if flags & SYN:
             direction.reassembly.start(segment.sequence)
         elif not connection.ignored and direction.reassembly.is_far(segment.sequence):
             self._stray(direction, segment, place)
@@ -432,7 +433,8 @@ class Engine:
             direction.peer.reassembly.acknowledge(segment.acknowledgement)
         if flags & ACK and not direction.stream.synthesized:
             self._transport.acknowledges(direction.peer, segment, place)
-        self._transport.window(direction, segment, place)
+        if not flags & (SYN | FIN | RST) and segment.has_zero_window:
+            self._transport.zero_window(direction, segment, place)
         if segment.length:
             self._payload(direction, segment, place)
         if flags & (FIN | RST):
@@ -472,7 +474,7 @@ class Engine:
         if not connection.lingers:
             connection.lingers = True
             if len(self._lingering) >= 2 * MAX_CONNECTIONS:
-                self._lingering = deque(item for item in self._lingering if self._is_tracked(*item[1:]))
+                self._lingering = deque([item for item in self._lingering if self._is_tracked(item[1], item[2])])
             self._lingering.append((self._fast.now + LINGER_NS, connection.there.key, connection))
             self._set_due()
 
@@ -686,7 +688,8 @@ class Engine:
             direction.reassembly.flush(direction.fin, direction.fin_place, direction.last)
             self._transport.ended(connection)
             if not direction.ended:
-                self._end_direction(direction, *_ending(direction, reason))
+                place, own_reason = _ending(direction, reason)
+                self._end_direction(direction, place, own_reason)
             direction.stray = None
             self._count_held(direction)
         connection.update_fast_mode()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect import wire
@@ -47,6 +48,9 @@ _END_TEXTS: dict[StreamEnd, str] = {
     "capture_end": "the capture ends",
     "limit": "it was dropped to make room for newer connections",
 }
+_MAX_CACHED_OPENING = 128
+_recognise_once = lru_cache(maxsize=64)(wire.recognise)
+"""A server sends the same handshake on each of its connections."""
 
 
 class FramerOptions(NamedTuple):
@@ -125,7 +129,7 @@ class Framer(FramerState):
         """Whether the fast path can process the next in-order bytes."""
         if self.state == OTHER:
             return True
-        if self._buffer or self._options.hash_payload:
+        if self._buffer.content or self._options.hash_payload:
             return False
         if self.state == PAYLOAD:
             message = self.message
@@ -144,7 +148,7 @@ class Framer(FramerState):
     @property
     def buffered(self) -> int:
         """Number of buffered bytes."""
-        return len(self._buffer)
+        return len(self._buffer.content)
 
     def give_up(self) -> None:
         """Drop the buffered bytes. The stream loses framing as a result."""
@@ -235,7 +239,7 @@ class Framer(FramerState):
 
     def end(self, place: Place, reason: StreamEnd) -> None:
         """End the stream, and report any unfinished message."""
-        if self._sought is not None or self._buffer or self.state not in (OPENING, MESSAGES, OTHER):
+        if self._sought is not None or self._buffer.content or self.state not in (OPENING, MESSAGES, OTHER):
             self._report_remains(place, reason)
         if self.is_raft:
             self._events.append(StreamClosed(self.stream, place, reason))
@@ -255,7 +259,7 @@ class Framer(FramerState):
 
     def _step(self) -> bool:
         """Make one step of progress on the buffer, and return whether more progress may be possible."""
-        if not self._buffer and self.state != UNCONFIRMED:
+        if not self._buffer.content and self.state != UNCONFIRMED:
             return False
         if self.state == MESSAGES:
             return self._next_message()
@@ -284,7 +288,8 @@ class Framer(FramerState):
     # Identifying the protocol
 
     def _open(self, missing: int, final: bool = False) -> bool:
-        opening = wire.recognise(bytes(self._buffer.content), missing)
+        data = bytes(self._buffer.content)
+        opening = (_recognise_once if len(data) <= _MAX_CACHED_OPENING else wire.recognise)(data, missing)
         if opening.handshake is not None:
             self._introduce(opening.handshake)
             return True

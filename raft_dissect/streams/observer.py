@@ -43,7 +43,7 @@ class Observer:
             self.observations.sees_tcp = not segment.has_synthesized_header or bool(flags & ACK and segment.length)
         observed.is_synthesized = direction.stream.synthesized
         if not segment.has_synthesized_header or (flags & ACK and not flags & SYN and not observed.is_synthesized):
-            direction.host.activity.note(*place)
+            direction.host.activity.note(place.time_ns, place.frame, place.file)
         if not observed.is_acknowledged and flags & (ACK | RST) == ACK:
             observed.note_ack(by_client, place.time_ns)
         if flags & (FIN | RST):
@@ -72,12 +72,15 @@ class Observer:
                 self._first_request(observed, segment.data, place)
         if position > direction.reassembly.next != UNKNOWN and not direction.reassembly.is_waiting:
             direction.activity.bridge(place.time_ns)
-        direction.activity.note(*place)
+        direction.activity.note(place.time_ns, place.frame, place.file)
         records = self.observations.records
         if direction.records is None and records is not None and self._is_tls(direction, segment):
             direction.records = RecordFollower(observed, direction.activity, records)
         if direction.records is not None:
-            direction.records.segment(position, segment.length, segment.data, 0, len(segment.data), *place)
+            time_ns, frame, file = place
+            direction.records.segment(
+                position, segment.length, segment.data, 0, len(segment.data), time_ns, frame, file
+            )
             if direction.records.chained >= _TLS_PROOF:
                 direction.framer.recognise_tls()
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.streams.directions import MIN_RTO_NS, UNKNOWN, is_later
-from raft_dissect.streams.segments import ACK, FIN, NO_STAMP, RST, SYN
+from raft_dissect.streams.segments import ACK, NO_STAMP, RST, SYN
 from raft_dissect.values import ConnectionOpening, Place, TransportEvent
 
 if TYPE_CHECKING:
@@ -90,7 +90,7 @@ class Transport:
 
     def is_syn_after_refusal(self, direction: Direction, segment: Segment, place: Place) -> bool:
         """Whether a SYN was retransmitted after a refusal, which means that the RST did not reach the client."""
-        if not segment.flags & SYN or segment.flags & ACK or direction.connection.client is not direction:
+        if segment.flags & ACK or direction.connection.client is not direction:
             return False
         was_refused = direction.connection.answered and direction.stream.opening is None
         return was_refused and bool(_is_later(segment, _last_of(direction), direction.connection.again, place))
@@ -223,10 +223,8 @@ class Transport:
         if later and not is_new and direction.framer.is_raft:
             self._events.append(TransportEvent(direction.stream, "retransmission", place, place))
 
-    def window(self, direction: Direction, segment: Segment, place: Place) -> None:
+    def zero_window(self, direction: Direction, segment: Segment, place: Place) -> None:
         """Record a zero window, unless the segment is a capture duplicate of the previous one."""
-        if segment.flags & (SYN | FIN | RST) or not segment.has_zero_window:
-            return
         zero_window, times = direction.zero_window, 1
         if zero_window is not None:
             if not _is_later(segment, zero_window.last, zero_window.place, place):

@@ -154,7 +154,8 @@ class PacketBlock:
         start = columns.starts[index]
         data = self.buffer[start : start + columns.captured[index]]
         frame = self.frame + index - self.begin
-        return Packet(data, columns.times[index], self.link_type, columns.originals[index], frame, self.file)
+        fields = data, columns.times[index], self.link_type, columns.originals[index], frame, self.file
+        return _new_tuple(Packet, fields)
 
     def part(self, begin: int, end: int) -> PacketBlock:
         frame = self.frame + begin - self.begin

@@ -1,0 +1,25 @@
+# C types for connections.py.
+
+import cython
+
+from raft_dissect.streams.directions cimport Direction
+
+
+cdef class Connection:
+    cdef public Direction there, back, client
+    cdef public object first, reset, asked, again, ended_as
+    cdef public long long attempts
+    cdef public bint ignored, closed, answered, awaited, given_up, ending, lingers, is_on_wire
+
+    cdef note_origin(self, segment)
+
+    @cython.locals(there=Direction, back=Direction, direction=Direction)
+    cpdef update_fast_mode(self)
+
+
+cpdef Direction new_direction(key, stream, options, events, place)
+cdef _kind_of_framer(options)
+cdef bint _is_identified(Direction direction) except -1
+cdef bint _is_steady(Direction direction) except -1
+cpdef bint reuses_ports(Direction direction, segment) except -1
+cdef bint _is_second_syn_ack(Direction direction, segment) except -1

@@ -1,0 +1,27 @@
+# C types for observer.py.
+
+import cython
+
+from raft_dissect.observed.observations cimport Connections, ObservedConnection
+from raft_dissect.streams.directions cimport Direction
+
+cdef int ACK, FIN, RST, SYN
+
+
+cdef class Observer:
+    cdef readonly object observations
+
+    @cython.locals(flags=int, observed=ObservedConnection)
+    cdef segment(self, Direction direction, segment, place)
+
+    @cython.locals(observed=ObservedConnection)
+    cdef payload(self, Direction direction, segment, position, place)
+
+    cdef over(self, Direction direction)
+    cdef _first_request(self, ObservedConnection observed, data, place)
+
+    @cython.locals(client=Direction, either=Direction)
+    cdef _open(self, Direction direction, int flags, place)
+
+    cdef _ends(self, Direction direction, ObservedConnection observed, end)
+    cdef Connections _route(self, ObservedConnection observed)
