@@ -14,7 +14,7 @@ from raft_dissect.util.units import duration
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.cluster.facts import ClusterFacts, LinkFault, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, LinkFault, ServerName, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
 
 
@@ -128,15 +128,23 @@ def translated_sources(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
         )
 
 
-def unresolved_addresses(facts: ClusterFacts) -> Iterator[Finding]:
-    """Yield a note for addresses whose ARP requests or neighbour solicitations get no reply; one may be a member's."""
+def unresolved_members(facts: ClusterFacts) -> list[Unreached]:
+    """Return the current neighbour requests without a reply, unless all voters are accounted for."""
     end = facts.end
     if end is None or not facts.unresolved:
-        return
+        return []
     members = quorum(facts, end)
-    current = [lost for lost in facts.unresolved if end.time_ns - lost.last.time_ns <= RECENT_NS]
     missing = {absence.server for absence in members.missing}
-    if current and not (members.shows_all and all(name in missing or facts.last_seen(name) for name in members.voters)):
+    # Only a leader exchanges messages with all voters.
+    shows_all = members.is_known or (members.shows_all and facts.current_leader is not None)
+    if shows_all and all(name in missing or facts.last_seen(name) for name in members.voters):
+        return []
+    return [lost for lost in facts.unresolved if end.time_ns - lost.last.time_ns <= RECENT_NS]
+
+
+def unresolved_addresses(facts: ClusterFacts) -> Iterator[Finding]:
+    """Yield a note for addresses whose ARP requests or neighbour solicitations get no reply; one may be a member's."""
+    if current := unresolved_members(facts):
         hosts = listed(sorted({lost.address for lost in current})[:MAX_SEPARATE_FINDINGS])
         askers = tuple(dict.fromkeys(lost.sender for lost in current))
         yield Finding.of(

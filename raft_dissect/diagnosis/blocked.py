@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.thresholds import LARGE_SEGMENT
+from raft_dissect.diagnosis.addresses import unresolved_members
 from raft_dissect.diagnosis.findings import MAX_EVIDENCE, Advice, Description, Effect, Finding, last_end
 from raft_dissect.diagnosis.words import (
     FULL_SIZED_PING,
@@ -46,7 +47,8 @@ def blocked_links(facts: ClusterFacts) -> Iterator[Finding]:
 def _with_lost_leader(facts: ClusterFacts, finding: Finding) -> Finding:
     """Add that no leader is visible behind a blocked link. If a peer is missing too, `peers.py` reports that."""
     name, gap = facts.vantage, next((gap for gap in facts.leader_unknown[-1:] if gap.last == facts.end), None)
-    if gap is None or finding.ended or name not in (None, *finding.servers) or facts.still_missing - {name}:
+    has_other_loss = facts.still_missing - {name} or unresolved_members(facts)
+    if gap is None or finding.ended or name not in (None, *finding.servers) or has_other_loss:
         return finding
     text = f"No leader has been visible {seen_from(facts)} for {duration(gap.seconds)}. Other servers may have one."
     effect = Effect("peers_down", Text(text), finding.servers, finding.evidence[:1])

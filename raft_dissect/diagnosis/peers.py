@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.leadership.timeouts import MAX_HEARTBEATS
 from raft_dissect.cluster.state.health import health
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+from raft_dissect.diagnosis.addresses import unresolved_members
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.missing import STATES, seconds_of
 from raft_dissect.diagnosis.words import bring_back, capital, seconds_between, seen_from, server, servers
@@ -28,6 +30,8 @@ class _Lost(NamedTuple):
     missing: Sequence[Absence]
     blocked: tuple[ServerName, ...] = ()
     """The running servers with which the capturing server cannot exchange Raft messages."""
+    vacant: tuple[tuple[str, Place], ...] = ()
+    """Unresolved addresses, with a neighbour request. A host that vanished long ago leaves no other trace."""
 
     @property
     def since(self) -> Place:
@@ -38,26 +42,31 @@ class _Lost(NamedTuple):
         return tuple(absence.server for absence in self.missing)
 
     def text(self, *, is_ongoing: bool) -> str:
-        text = describe(self.missing, is_ongoing=is_ongoing)
-        verb = "is" if is_ongoing else "was"
-        return f"{text}, and the link to {servers(self.blocked)} {verb} blocked" if self.blocked else text
+        clauses = [describe(self.missing, is_ongoing=is_ongoing)]
+        if self.blocked:
+            clauses.append(f"the link to {servers(self.blocked)} {'is' if is_ongoing else 'was'} blocked")
+        clauses += [f"{host}, which may be a member, is unreachable" for host, _ in self.vacant]
+        return ", and ".join(filter(None, clauses))
 
 
 def _lost_at(facts: ClusterFacts, moment: Place) -> _Lost | None:
     """Return the lost peers, if no single one explains why no leader is visible."""
     missing = {a.server: a for a in facts.absences if a.overlaps(moment, moment) and a.server != facts.vantage}
-    faults = [
-        fault
-        for fault in facts.link_faults
-        if fault.place <= moment <= (fault.ended or moment) and fault.kind != "loss" and not fault.raft_flows
-        if facts.vantage in (fault.sender, fault.receiver)
-    ]
-    peers = (name for fault in faults for name in (fault.sender, fault.receiver))
-    blocked = tuple(dict.fromkeys(name for name in peers if name != facts.vantage and name not in missing))
+    sought = {lost.address: lost.place for lost in unresolved_members(facts)} if moment == _NOW else {}
+    vacant = tuple(sorted(item for item in sought.items() if item[0] not in missing))[:USUAL_VOTERS]
+    ends = _behind_blocked_links(facts, moment) if facts.vantage is not None or vacant else ()
+    blocked = tuple(dict.fromkeys(name for name in ends if name not in missing))
     is_in_doubt = not facts.confirmed or any(absence.evidence == "isolated" for absence in missing.values())
-    if not missing or not (is_in_doubt or blocked or len(missing) > 1):
-        return None
-    return _Lost(list(missing.values()), blocked)
+    is_several = len(missing) + bool(blocked) + bool(vacant) > 1
+    return _Lost(list(missing.values()), blocked, vacant) if is_several or (missing and is_in_doubt) else None
+
+
+def _behind_blocked_links(facts: ClusterFacts, moment: Place) -> Iterator[ServerName]:
+    """Yield the far ends of the capturing server's blocked links; if that server is unknown, their receivers."""
+    for fault in facts.link_faults:
+        is_blocked = fault.place <= moment <= (fault.ended or moment) and fault.kind != "loss" and not fault.raft_flows
+        if is_blocked and facts.vantage in (None, fault.sender, fault.receiver):
+            yield fault.sender if fault.receiver == facts.vantage else fault.receiver
 
 
 def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
@@ -65,26 +74,28 @@ def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
     lost = _lost_at(facts, _NOW)
     if lost is None:
         return
-    found, (missing, blocked), names = health(facts), lost, lost.names
+    found, (missing, blocked, vacant), names = health(facts), lost, lost.names
     if found.leader is not None and (isolated := [absence for absence in missing if absence.evidence == "isolated"]):
         yield _unanswered(facts, isolated)
     if found.leader is not None or found.state == "no_leader":
         return
-    observers = _observers(facts, names)
+    observers = _observers(facts, names or blocked)
     hedge = "" if facts.confirmed else "No Raft traffic was seen, so these hosts are only assumed to be a cluster."
-    advice = Advice(bring_back(found.members._replace(missing=tuple(missing))))
     if blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in missing):
         own = _own_side(observers)
         advice = Advice(
-            f"check {own} first, then {servers(names)}", "The others may have a leader that this capture cannot see."
+            f"check {own} first, then {servers(names or blocked)}",
+            "The others may have a leader that this capture cannot see.",
         )
+    else:
+        advice = Advice(bring_back(found.members._replace(missing=tuple(missing))))
     yield Finding.of(
         severity="problem" if len(names + blocked) > 1 else "warning",
         kind="peers_down",
         description=Description(f"no leader is visible {seen_from(facts)}", lost.text(is_ongoing=True), context=hedge),
         advice=advice,
-        servers=(*observers, *names),
-        evidence=sorted(absence.place for absence in missing),
+        servers=(*observers, *(names or blocked)),
+        evidence=sorted([*(absence.place for absence in missing), *(place for _, place in vacant)]),
     )
 
 
