@@ -167,6 +167,8 @@ def _observers(facts: ClusterFacts) -> set[ServerName]:
         return {facts.vantage}
     configuration = facts.configuration
     seen = {server.name for server in facts.servers if server.first_seen is not None}
+    if len(seen) == 1:  # the other end of the only link is silent
+        seen = {server.name for server in facts.servers}
     return seen if len(seen) == 2 and (configuration is None or len(configuration.servers) > 2) else set()
 
 

@@ -110,6 +110,9 @@ def _may_succeed(server: ServerFact, lost: Unreached, by_leader: bool, facts: Cl
         return False  # a server does not send to itself, and a vacant address accepts nothing
     if silent_since is not None:
         return isinstance(lost.receiver, str) and silent_since < first and evidence.is_stray(name)
+    is_other_id = server.id is not None and isinstance(lost.receiver, int)
+    if is_other_id or not evidence.raft_from(name, lost.sender).first_from(0):
+        return False  # without its requests to the caller, the capture would not show the responses either
     if by_leader and server.id is not None:  # it gets responses if it advertises its new address, but no entries
         is_served = any(pair.follower == name for pair in facts.replication)
         return not is_served and all(failure.receiver != name for failure in facts.unreached)
