@@ -164,7 +164,16 @@ class _Server:
             idle_ns = self._end.time_ns if stopped is None or stopped.since is None else stopped.since.time_ns
             served = self._working.first_from(idle_ns + self._timing.following_ns)
             ended = min(filter(None, (silence.ended, served)), default=None)
-            yield self._episode(silence.place, begun, ended, asked=begun)
+            episode = self._episode(silence.place, begun, ended, asked=begun)
+            if ended and self._may_be_reconnecting(sending, begun, ended):
+                episode = episode._replace(attempts=episode.attempts - {"link answered"})
+            yield episode
+
+    def _may_be_reconnecting(self, requests: LifeSigns, begun: Place, ended: Place) -> bool:
+        """Whether a short silence followed the first requests after an outage, which must be persisted and answered."""
+        before = begun.time_ns - self._timing.following_ns, begun.time_ns - thresholds.IN_FLIGHT_NS
+        was_capturing = self._evidence.packets_of_others(()).last_until(before[0]) is not None
+        return was_capturing and not requests.within(*before) and ended.time_ns - begun.time_ns < thresholds.RETRY_NS
 
     def as_former_leader(self) -> Iterator[Episode]:
         """Yield the periods in which a leader stopped sending heartbeats and responded to no candidate or client."""
@@ -389,7 +398,9 @@ class _Server:
     def _owes_packets(self, last_sent: Place) -> bool:
         """Whether the capture would show packets from the server's host after its last Raft message."""
         evidence, name, timers, last_ns = self._evidence, self._name, self._timing, last_sent.time_ns
-        ends = (end for link in evidence.links(name) for end in link.connections.ended(last_ns))
+        ends = (
+            end for link in evidence.links(name) for end in link.connections.ended(last_ns, last_ns + timers.hung_ns)
+        )
         was_closed = any(-timers.reconnect_ns <= end.place.time_ns - last_ns <= timers.hung_ns for end in ends)
         if was_closed or not evidence.sees_tcp:
             return False
@@ -398,8 +409,9 @@ class _Server:
         # A switch may have flooded a single message from a connection that is otherwise not visible.
         was_steady = self._raft.within(last_ns - timers.following_ns, last_ns - thresholds.IN_FLIGHT_NS)
         has_keep_alive = self._facts.estimated or evidence.at_port(name, "served").last_until(self._end.time_ns)
-        return name != self._facts.vantage and bool(was_steady and (has_keep_alive or self._is_owed_heartbeats()))
+        return name != self._facts.vantage and bool(was_steady and (has_keep_alive or self._is_owed_heartbeats))
 
+    @cached_property
     def _is_owed_heartbeats(self) -> bool:
         """Whether the server is a voter of the capturing leader, which tries to reach it unless it has no route."""
         leader, members = self._facts.current_leader, quorum(self._facts, self._end)
