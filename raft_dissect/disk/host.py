@@ -66,7 +66,7 @@ def _is_same(path: str, other: str) -> bool:
 
 def _writes_to(pid: int, folder: str) -> bool:
     """Whether the process has an open segment, the lock file or LXD's `local.db` open for writing."""
-    for descriptor in os.scandir(f"/proc/{pid}/fd"):
+    for descriptor in list(os.scandir(f"/proc/{pid}/fd")):  # an early return must not leave it open
         with suppress(FileNotFoundError):  # the descriptor was closed
             name = os.readlink(descriptor).rpartition("/")[2]
             if name.startswith(("open-", "dqlite-lock")) or name == LXD_DATABASE:

@@ -217,7 +217,8 @@ def _from_directory(folder: str) -> HostFacts:
     files = directory.having(MemberFile)
     listed = next((file.members for file in files.values() if file.members), ())
     if JOIN in directory.files:
-        seeds = tuple(member._replace(role=None) for member in listed)
+        # Only the addresses count. A host that once ran alone has the same id as the cluster's first member.
+        seeds = tuple(member._replace(role=None, id=None) for member in listed)
         return HostFacts(seeds, own=own, is_joining=True, term=term)
     facts = _with_members(directory, listed)._replace(term=term)
     if own is not None and facts.own is not None and own.address != facts.own.address and is_place(own.address):

@@ -249,7 +249,8 @@ def _stored_quorum(facts: ClusterFacts) -> list[Step]:
     if view is None or not (view.is_stopped and view.probes) or has_responding_quorum(facts, view):
         return []
     if reaches_a_peer(view):
-        return [Step("too few of its last known voters respond, so quorum is probably lost", "")]
+        lost = Step("too few of its last known voters respond, so quorum is probably lost", "")
+        return [lost] if voters_of(facts) else []  # a joining server knows no roles
     if lacks_address(facts, view):  # that explains the failed probes
         return []
     return [Step("its host reaches no other member", "check its link and firewall, and then the others")]

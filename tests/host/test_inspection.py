@@ -67,6 +67,14 @@ def test_the_member_files_are_compared_with_the_log(tmp_path, monkeypatch, files
     assert {name: getattr(facts, name) for name in expected} == expected
 
 
+def test_a_joining_server_is_not_taken_for_the_member_that_has_its_id(tmp_path):
+    (tmp_path / "join").touch()
+    (tmp_path / "info.yaml").write_text("Address: 127.0.0.2:9000\nID: 3\n")
+    (tmp_path / "cluster.yaml").write_text("- Address: 127.0.0.1:9000\n  ID: 3\n")
+    ((facts, _),) = inspections(Target(folder=str(tmp_path)))
+    assert inspection.with_addresses(facts, None).own.address == "127.0.0.2:9000"
+
+
 def test_the_check_of_a_large_directory_ends_at_the_time_limit(tmp_path, monkeypatch):
     monkeypatch.setattr(inspection, "analyze_directories", lambda _: time.sleep(600))
     ((facts, _),) = inspections(Target(folder=str(tmp_path), disk_seconds=0.01))
