@@ -277,7 +277,9 @@ def test_no_value_is_in_the_lines_or_metrics_of_live(planted: Planted, capsys: p
     assert planted.secret.found((lines + scrape.text).encode(), "value") == []
 
 
-def test_no_value_is_on_any_page_of_the_full_screen(planted: Planted) -> None:
+def test_no_value_is_on_any_page_of_the_full_screen(planted: Planted, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raft_dissect.live.screen.clients_page._SECONDS", 3600)  # a key redraws without the timer
+
     async def pages() -> str:
         async with shown(read(planted.file), size=(250, 300)) as view:
             await view.press("h")

@@ -47,6 +47,7 @@ class ClientsPage(Screen[None]):
         Binding("escape,q,s", "app.pop_screen", "Back"),
         Binding("enter", "whole", "Full text"),
         Binding("r", "reset", "Reset the counts"),
+        Binding("c", "cluster", "Next cluster"),
     ]
 
     def __init__(
@@ -79,6 +80,10 @@ class ClientsPage(Screen[None]):
 
     def action_whole(self) -> None:
         self._whole = not self._whole
+        self._draw()
+
+    async def action_cluster(self) -> None:
+        await self.app.run_action("cluster")
         self._draw()
 
     def action_reset(self) -> None:
