@@ -45,7 +45,8 @@ _ALWAYS = {
 
 def cases(law: str, captures: Sequence[str] = CAPTURES) -> list[object]:
     """Every capture in thorough runs, and otherwise a sample that differs for each law."""
-    sample = random.Random(law).sample(list(captures), min(_SAMPLE_SIZE, len(captures)))
+    # Each capture has its own rank, so a new one replaces at most one member of the sample.
+    sample = sorted(captures, key=lambda capture: random.Random(law + capture).random())[:_SAMPLE_SIZE]
     sample += [capture for capture in captures if any(part in capture for part in _ALWAYS.get(law, ()))]
     marks = {capture: [] if capture in sample else [thorough] for capture in captures}
     for capture, reason in KNOWN_VIOLATIONS.get(law, {}).items():
