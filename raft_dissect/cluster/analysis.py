@@ -211,6 +211,7 @@ class Analysis:
         The contents of a snapshot or vote request may also identify a server.
         """
         stream, servers = message.stream, self.servers
+        self._resolve_names(stream)
         servers.identities.message(message)
         sender, receiver = servers.sender(stream), servers.receiver(stream)
         servers.mark_open(stream)
@@ -219,6 +220,11 @@ class Analysis:
         if stream.handshake is not None and receiver.id is not None:
             self._directions[stream] = direction
         return direction
+
+    def _resolve_names(self, stream: Stream) -> None:
+        """Pass the current member list on, because only it ties DNS names to the addresses in packets."""
+        if stream.observed is not None:
+            self.servers.identities.listed(stream.observed.observations.supplied_members)
 
     def _share_term(self, fields: dict[str, int]) -> None:
         """Make consecutive messages share one int object for their term, to save memory in the facts."""
@@ -229,6 +235,7 @@ class Analysis:
             fields["term"] = self._term
 
     def _opened(self, stream: Stream, place: Place) -> None:
+        self._resolve_names(stream)
         self.servers.identities.opened(stream)
         self.paths.stream(stream, place)
         sender, receiver = self.servers.sender(stream), self.servers.receiver(stream)

@@ -10,6 +10,7 @@ from raft_dissect import analyze
 from raft_dissect.cluster.servers.directory import Directory
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.values import Member
+from raft_dissect.values.members import MemberList
 from raft_dissect.wire import table
 from tests.support.build.capture_files import pcap
 from tests.support.build.heartbeats import beat, heartbeats
@@ -92,3 +93,17 @@ def test_a_configuration_of_dns_names_does_not_hide_the_followers_that_are_known
     capture.write_bytes(pcap(*beat(script, 100, 5000, 2, 3).packets()))
     found = json.loads(run("health", "--json", str(capture)).out)
     assert (found["state"], found["up"]) == ("healthy", ["10.0.0.1", "10.0.0.2", "10.0.0.3"])
+
+
+@pytest.mark.parametrize(
+    ("third", "hosts"),
+    [("10.0.0.3", {1: "10.0.0.1", 2: "10.0.0.2", 3: "10.0.0.3"}), ("10.0.0.2", {1: "10.0.0.1", 2: None, 3: None})],
+)
+def test_resolved_names_tie_a_configuration_to_the_hosts_unless_they_share_an_address(third, hosts, monkeypatch):
+    names = {number: f"node{number}.test:9001" for number in (1, 2, 3)}
+    script = Script(handshakes=False).append(1, 2, 2, (0, 0), change(1, dict.fromkeys(names, table.VOTER), names))
+    resolved = zip(names.values(), ("10.0.0.1", "10.0.0.2", third), strict=True)
+    members = MemberList(tuple(Member(name, "voter", resolved=(host,)) for name, host in resolved))
+    monkeypatch.setattr("raft_dissect.api._read_members", lambda _: members)  # only live commands resolve names
+    (facts,) = analyze(beat(script, 100, 5000, 2, 3).packets()).all_clusters
+    assert {server.id: server.host for server in facts.servers if server.id} == hosts

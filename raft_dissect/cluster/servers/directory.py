@@ -7,6 +7,7 @@ which an address is not known to lead to its server.
 
 from __future__ import annotations
 
+from collections import Counter
 from functools import cached_property
 from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
@@ -74,6 +75,7 @@ class Directory:
         self._senders: dict[str, dict[ServerName, bool]] = {}  # by host: whether the server stated its id from there
         self._sources: dict[ServerName, list[_Source]] = {}  # oldest first
         self._added: dict[ServerName, Place] = {}
+        self._dns_names: dict[str, str] = {}  # by host
 
     # Recording
 
@@ -90,6 +92,13 @@ class Directory:
         if is_current or others == known:
             known[:] = [identity, *others] if is_current else [*others, identity]
             self._changed()
+
+    def resolves(self, members: Sequence[Member]) -> None:
+        """Bind each host to which exactly one member's DNS name resolves. This is the weakest kind of binding."""
+        users = Counter(host for member in members for host in set(hosts_of(member)))
+        self._dns_names = {
+            host: name for name, *hosts in map(hosts_of, members) for host in hosts if users[host] == 1 and host != name
+        }
 
     def sends(self, name: ServerName, host: str, *, is_stated: bool = False) -> bool:
         """Bind a source host, and return whether that is new. `is_stated` means that a message has the server's id."""
@@ -139,7 +148,12 @@ class Directory:
     def stated_on(self, host: str) -> set[ServerName | None]:
         """Return the servers that stated their id from a host, or else those that advertise an address on it."""
         senders = self._senders.get(host, {})
-        return {*filter(senders.get, senders)} or {known[0].id for known in self._advertised.get(host, {}).values()}
+        advertised = self._advertised.get(host) or self._advertised.get(self._dns_names.get(host, host), {})
+        return {*filter(senders.get, senders)} or {known[0].id for known in advertised.values()}
+
+    def resolved(self, name: ServerName) -> list[str]:
+        """Return the hosts to which a server's DNS name resolves, unless another server is known to be there."""
+        return [host for host in self._dns_names if self.stated_on(host) == {name}]
 
     # From servers to addresses
 

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from raft_dissect import wire
     from raft_dissect.cluster.facts import KnownBy
     from raft_dissect.values import Endpoint, Event, Stream
+    from raft_dissect.values.members import MemberList
 
 _UNKNOWN = Identity()
 _SHARED_LOOPBACK = ("127.0.0.1", "::1")
@@ -34,6 +35,7 @@ class Identities:
         self._addresses: dict[int, str] = {}
         self._candidates: dict[int, int] = {}  # stream number: the candidate id in its vote requests
         self._cache: dict[tuple[int, bool], Identity] = {}
+        self._members: MemberList | None = None
         self.changes = 0
         """Incremented whenever a mapping changes, so that callers can invalidate their caches."""
 
@@ -75,6 +77,14 @@ class Identities:
                 self.directory.advertises(identity, server.address, is_current=False)
             else:
                 self.joined(server)
+
+    def listed(self, members: MemberList | None) -> None:
+        """Record the resolved DNS names of a member list."""
+        if members is not None and members is not self._members:
+            self._members = members
+            self.directory.resolves(members.members)
+            self._cache.clear()
+            self.changes += 1
 
     def joined(self, server: wire.ConfigurationServer) -> None:
         """Record a new member, which replaces any previous server at its address."""

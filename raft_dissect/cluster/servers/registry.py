@@ -264,10 +264,13 @@ class Servers:
             server.addresses.append(identity.address)
         return server
 
+    def _aliases(self, id_: int, host: str, address: str) -> tuple[str, ...]:
+        return host, address, str(self.directory.listener(address)), *self.directory.resolved(id_)
+
     def _identified(self, id_: int, host: str, address: str) -> Server:
         """Return the server with an id, and merge into it any server that was known only by its host or address."""
         server = self._by_id.get(id_)
-        for name in (host, address, str(self.directory.listener(address))) if self._unknown else ():
+        for name in self._aliases(id_, host, address) if self._unknown else ():
             unknown = self._unknown.pop(name, None)
             if unknown is None:
                 continue
