@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.observed.activity import PAUSE_NS
-from raft_dissect.util.addresses import split
+from raft_dissect.util.addresses import is_literal, split
 from raft_dissect.util.percentiles import Histogram
 from raft_dissect.values import Endpoint, Place
 
@@ -336,9 +336,9 @@ class Evidence:
         return any(server == name for server, _ in self.lifecycle)
 
     def is_listed(self, name: ServerName) -> bool:
-        """Whether a member list includes a server."""
+        """Whether a member list has one of a server's IP addresses. A server keeps its DNS name when it moves."""
         members = (member for listed in self.member_lists for member in listed.members)
-        return any(host in self.hosts(name) for member in members for host in hosts_of(member))
+        return any(host in self.hosts(name) and is_literal(host) for member in members for host in hosts_of(member))
 
     @cached_property
     def member_lists(self) -> list[MemberList]:
