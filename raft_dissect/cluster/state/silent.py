@@ -301,11 +301,20 @@ class _Server:
         return episode._replace(attempts=episode.attempts - attempts("link answered", "link unanswered"))
 
     def _has_idle_connection(self) -> bool:
-        """Whether the connections from the capturing server are all idle and acknowledged, and so not blocked."""
+        """Whether the server's connections to the capturing server are idle rather than blocked.
+
+        One acknowledged keep-alive shows that the path works. Responses that are stuck on another connection would be
+        retransmitted over that path within TCP's backoff.
+        """
         observer = self._facts.vantage
         routes = () if observer is None else self._evidence.routes(observer, self._name)
         held = [connection for route in routes for connection in route.open if connection.is_established]
-        return bool(held) and all(connection.is_acknowledged and not connection.sent.last_ns for connection in held)
+        due_ns = self._end.time_ns - thresholds.BACKOFF_NS
+        return any(connection.is_acknowledged for connection in held) and all(
+            not connection.sent.last_ns
+            and (connection.is_acknowledged or (connection.found or self._end).time_ns <= due_ns)
+            for connection in held
+        )
 
     def _was_addressed_around(self, place: Place) -> bool:
         around = place.time_ns - self._timing.following_ns, place.time_ns + self._timing.following_ns
