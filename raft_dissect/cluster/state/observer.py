@@ -42,7 +42,7 @@ def capture_point(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
     A switch floods the packets for a vanished host, which is then common to all captured traffic. A capture taken at
     that host would show its earlier exchanges with several peers, and the host would not be silent.
     """
-    name = evidence.vantage
+    name = _serving_alone(evidence) or evidence.vantage
     failures = [failure for failure in facts.unreached if failure.receiver == name]
     if name is None or not failures or evidence.lifecycle or any(name in found.servers for found in facts.rebindings):
         return name
@@ -51,6 +51,17 @@ def capture_point(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
     is_silent = evidence.packets(name).first_from(failures[0].place.time_ns + thresholds.IN_FLIGHT_NS) is None
     is_flooded = is_silent and len(peers) <= 1 and any(failure.sender not in peers for failure in failures)
     return None if is_flooded else name
+
+
+def _serving_alone(evidence: Evidence) -> ServerName | None:
+    """Return the only server that accepts connections from several hosts, if no Raft traffic shows the capture point.
+
+    A switch floods unanswered attempts, but a completed handshake is visible only at its two ends.
+    """
+    if evidence.lifecycle or any(map(evidence.links, evidence.directory.by_host.values())):
+        return None
+    accepted = [listener for _, listener, route in evidence.visits if route.timelines("accepted")]
+    return accepted[0] if len(set(accepted)) == 1 < len(accepted) else None
 
 
 def observable(first: Place, last: Place, evidence: Evidence) -> tuple[Place, Place] | None:
