@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.leadership.timeouts import MAX_HEARTBEATS
 from raft_dissect.cluster.state.health import health
-from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
 from raft_dissect.diagnosis.addresses import unresolved_members
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.missing import STATES, seconds_of
-from raft_dissect.diagnosis.words import bring_back, capital, seconds_between, seen_from, server, servers
+from raft_dissect.diagnosis.words import bring_back, capital, listed, seconds_between, seen_from, server, servers
 from raft_dissect.util.references import reference
 from raft_dissect.util.units import NEVER_NS, duration
 from raft_dissect.values import Place
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknown, ServerName
+    from raft_dissect.cluster.state.quorum import Quorum
 
 _NOW = Place(NEVER_NS, 0)
 """Only what lasts until the end of the capture includes this moment."""
@@ -32,6 +33,8 @@ class _Lost(NamedTuple):
     """The running servers with which the capturing server cannot exchange Raft messages."""
     vacant: tuple[tuple[str, Place], ...] = ()
     """Unresolved addresses, with a neighbour request. A host that vanished long ago leaves no other trace."""
+    silent: tuple[ServerName, ...] = ()
+    """Voters that send nothing to the capturing candidate, for example because its handshake never completed."""
 
     @property
     def since(self) -> Place:
@@ -41,11 +44,19 @@ class _Lost(NamedTuple):
     def names(self) -> tuple[ServerName, ...]:
         return tuple(absence.server for absence in self.missing)
 
+    @property
+    def suspects(self) -> tuple[ServerName, ...]:
+        return self.names or self.blocked or tuple(host for host, _ in self.vacant)
+
     def text(self, *, is_ongoing: bool) -> str:
         clauses = [describe(self.missing, is_ongoing=is_ongoing)]
         if self.blocked:
             clauses.append(f"the link to {servers(self.blocked)} {'is' if is_ongoing else 'was'} blocked")
-        clauses += [f"{host}, which may be a member, is unreachable" for host, _ in self.vacant]
+        if self.vacant:
+            rest = "members, are" if len(self.vacant) > 1 else "a member, is"
+            clauses.append(f"{listed([host for host, _ in self.vacant])}, which may be {rest} unreachable")
+        if self.silent:
+            clauses.append(f"no Raft message comes from {servers(self.silent)}")
         return ", and ".join(filter(None, clauses))
 
 
@@ -57,14 +68,26 @@ def _lost_at(facts: ClusterFacts, moment: Place) -> _Lost | None:
     ends = _behind_blocked_links(facts, moment) if facts.vantage is not None or vacant else ()
     blocked = tuple(dict.fromkeys(name for name in ends if name not in missing))
     is_in_doubt = not facts.confirmed or any(absence.evidence == "isolated" for absence in missing.values())
-    is_several = len(missing) + bool(blocked) + bool(vacant) > 1
-    return _Lost(list(missing.values()), blocked, vacant) if is_several or (missing and is_in_doubt) else None
+    silent = tuple(name for name in _silent_voters(facts) if name not in (*missing, *blocked)) if moment == _NOW else ()
+    lost = _Lost(list(missing.values()), blocked, vacant, silent)
+    is_several = len(missing) + bool(blocked) + len(vacant) + bool(silent) > 1
+    return lost if is_several or (missing and is_in_doubt) else None
+
+
+def _silent_voters(facts: ClusterFacts) -> list[ServerName]:
+    """Return the known voters that sent nothing while the capturing voter campaigned for longer than an election."""
+    own = facts.server(facts.vantage) if facts.vantage is not None and not facts.leaders else None
+    if own is None or own.first_seen is None or own.last_seen is None:
+        return []
+    members = quorum(facts, own.last_seen)
+    is_long = own.last_seen.time_ns - own.first_seen.time_ns >= facts.timing.election_ns
+    return [name for name in members.voters if not facts.last_seen(name)] if members.is_known and is_long else []
 
 
 def _behind_blocked_links(facts: ClusterFacts, moment: Place) -> Iterator[ServerName]:
     """Yield the far ends of the capturing server's blocked links; if that server is unknown, their receivers."""
     for fault in facts.link_faults:
-        is_blocked = fault.place <= moment <= (fault.ended or moment) and fault.kind != "loss" and not fault.raft_flows
+        is_blocked = fault.place <= moment <= (fault.ended or moment) and fault.stops_raft
         if is_blocked and facts.vantage in (None, fault.sender, fault.receiver):
             yield fault.sender if fault.receiver == facts.vantage else fault.receiver
 
@@ -74,29 +97,30 @@ def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
     lost = _lost_at(facts, _NOW)
     if lost is None:
         return
-    found, (missing, blocked, vacant), names = health(facts), lost, lost.names
+    found, missing = health(facts), lost.missing
     if found.leader is not None and (isolated := [absence for absence in missing if absence.evidence == "isolated"]):
         yield _unanswered(facts, isolated)
     if found.leader is not None or found.state == "no_leader":
         return
-    observers = _observers(facts, names or blocked)
+    observers = _observers(facts, lost.suspects)
     hedge = "" if facts.confirmed else "No Raft traffic was seen, so these hosts are only assumed to be a cluster."
-    if blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in missing):
-        own = _own_side(observers)
-        advice = Advice(
-            f"check {own} first, then {servers(names or blocked)}",
-            "The others may have a leader that this capture cannot see.",
-        )
-    else:
-        advice = Advice(bring_back(found.members._replace(missing=tuple(missing))))
     yield Finding.of(
-        severity="problem" if len(names + blocked) > 1 else "warning",
+        severity="problem" if len(lost.names + lost.blocked) > 1 else "warning",
         kind="peers_down",
         description=Description(f"no leader is visible {seen_from(facts)}", lost.text(is_ongoing=True), context=hedge),
-        advice=advice,
-        servers=(*observers, *(names or blocked)),
-        evidence=sorted([*(absence.place for absence in missing), *(place for _, place in vacant)]),
+        advice=_advice(lost, found.members, observers),
+        servers=(*observers, *lost.suspects),
+        evidence=sorted([*(absence.place for absence in missing), *(place for _, place in lost.vacant)]),
     )
+
+
+def _advice(lost: _Lost, members: Quorum, observers: Sequence[ServerName]) -> Advice:
+    elsewhere = "The others may have a leader that this capture cannot see."
+    if not lost.missing and not lost.blocked:
+        return Advice("run `sudo raft-dissect health --probe` on a member", elsewhere)
+    if lost.blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in lost.missing):
+        return Advice(f"check {_own_side(observers)} first, then {servers(lost.suspects)}", elsewhere)
+    return Advice(bring_back(members._replace(missing=tuple(lost.missing))))
 
 
 def past_silences(facts: ClusterFacts) -> Iterator[Finding]:

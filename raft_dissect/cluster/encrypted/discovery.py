@@ -79,6 +79,7 @@ class EncryptedClusters:
             or self._suspected(observations, traffic)
             or self._listed(observations)
             or _without_leader(observations)
+            or self._searching(observations)
             or _exited(observations)
         )
         if not found:
@@ -134,6 +135,22 @@ class EncryptedClusters:
         used = {int(ports[host]) for host in hosts if ports[host].isdecimal()}
         return [(hosts, used)] if used else []
 
+    def _searching(self, observations: Observations) -> list[tuple[set[str], set[int]]]:
+        """Return the hosts that keep reconnecting to the same port of each other, while they fail to find a neighbour.
+
+        Members search for a leader in this way after the hosts of the voters have vanished.
+        """
+        askers = {lost.sender for lost in self.unreached() if lost.kind == "unresolved" and lost.times > MIN_REFUSALS}
+        hosts: dict[int, set[str]] = {}
+        for client, address, route in observations.all_routes() if len(askers) > 1 else ():
+            host, port = split(address)
+            is_peer = (
+                askers >= {client, host} and int(port) >= _WELL_KNOWN and _is_mutual(client, address, observations)
+            )
+            if is_peer and sum(len(timeline.intervals()) for timeline in route.timelines("greeted")) >= MIN_REFUSALS:
+                hosts.setdefault(int(port), set()).update((client, host))
+        return [(own, {port}) for port, own in hosts.items() if 1 < len(own) <= _MAX_HOSTS]
+
     def _failures(self, observations: Observations, traffic: EncryptedTraffic | None) -> list[tuple[str, str, int]]:
         """Return the client, address and count for connection attempts that no process answered."""
         found = [
@@ -148,12 +165,9 @@ class EncryptedClusters:
             and attempt.ended is None
             and attempt.last.time_ns - attempt.place.time_ns >= SECOND_NS
         ]
-        for attempt in self.unreached():
-            # Hosts that connect to the same port of each other are peers, so one rejection is enough.
-            host, port = split(attempt.address)
-            is_rejected = attempt.kind == "rejected" and port.isdecimal()
-            if is_rejected and host in observations.routes.get(str(Endpoint(str(attempt.sender), int(port))), ()):
-                found.append((str(attempt.sender), attempt.address, _MANY_ATTEMPTS))
+        # Between peers, one rejection is enough.
+        rejected = ((str(lost.sender), lost.address) for lost in self.unreached() if lost.kind == "rejected")
+        found += [(*route, _MANY_ATTEMPTS) for route in rejected if _is_mutual(*route, observations)]
         for client, address, route in observations.all_routes() if observations.sees_tls_hellos else ():
             found += [(client, address, len(timeline.intervals())) for timeline in route.timelines("stalled")]
         found += _mutual_aborts(observations)
@@ -193,8 +207,13 @@ def _exited(observations: Observations) -> list[tuple[set[str], set[int]]]:
 
 
 def _mutual_aborts(observations: Observations) -> Iterator[tuple[str, str, int]]:
-    """Yield the aborted TLS handshakes between hosts that connect to each other on the same port, as only peers do."""
+    """Yield the aborted TLS handshakes between peers."""
     for client, address, route in observations.all_routes() if observations.sees_tls_hellos else ():
-        host, port = split(address)
-        if route.aborts and host in observations.routes.get(str(Endpoint(client, int(port))), ()):
+        if route.aborts and _is_mutual(client, address, observations):
             yield client, address, len(route.aborts)
+
+
+def _is_mutual(client: str, address: str, observations: Observations) -> bool:
+    """Whether the host of an address also connects to the same port of its client, as only peers do."""
+    host, port = split(address)
+    return port.isdecimal() and host in observations.routes.get(str(Endpoint(client, int(port))), ())

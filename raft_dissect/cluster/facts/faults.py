@@ -93,3 +93,8 @@ class LinkFault(NamedTuple):
     """The fraction of segments that were lost, from 0 to 1."""
     raft_flows: bool = False
     """Whether established Raft connections kept working, so that only new connections failed."""
+
+    @property
+    def stops_raft(self) -> bool:
+        """Whether Raft messages could not pass while the fault lasted."""
+        return self.kind != "loss" and not self.raft_flows

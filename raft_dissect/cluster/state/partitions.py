@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 def cut_off(facts: ClusterFacts, observers: Observers, evidence: Evidence) -> Iterator[Episode]:
     """Yield an episode for each blocked link, attributed to the server that the link cuts off from the cluster."""
-    blocked = [fault for fault in facts.link_faults if fault.kind != "loss" and not fault.raft_flows]
+    blocked = [fault for fault in facts.link_faults if fault.stops_raft]
     for fault in blocked:
         until = fault.ended or evidence.end
         concurrent = [
