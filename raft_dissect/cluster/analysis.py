@@ -56,6 +56,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from raft_dissect.cluster.facts import LeaderUnknownCause, PathFact, ServerName
+    from raft_dissect.cluster.leadership.leader_term import LeaderTerm
     from raft_dissect.cluster.leadership.timeouts import ElectionTimeout
     from raft_dissect.cluster.servers.registry import Server
     from raft_dissect.cluster.state.server_states import ClusterState
@@ -267,6 +268,8 @@ class Analysis:
         end, directory = Place(end_ns, 0), self.servers.directory
         awaited_ns = None if since_ns is None else since_ns - _AWAITED_NS
         leader_terms = self.leaders.leader_terms(since_ns)
+        if leader_terms and self._may_be_retransmitted(leader_terms[0], end_ns):
+            del leader_terms[0]
         unseen = self.leaders.unseen(self.replication.unrequested(since_ns))
         leaderships = self.leaders.leaderships(leader_terms, unseen, end, since_ns)
         paths = self.paths.facts(end, since_ns, timed=counted)
@@ -324,6 +327,19 @@ class Analysis:
         if counted:
             facts = with_writes(facts, evidence, progresses)
         return concluded(facts, evidence, [gap for gap, _ in gaps], since_ns)
+
+    def _may_be_retransmitted(self, leader_term: LeaderTerm, end_ns: int) -> bool:
+        """Whether a leadership may have ended before the capture: it shows as one unanswered packet per follower.
+
+        TCP retransmits old requests for minutes. A leader would send further messages, and would not campaign.
+        """
+        if self.leaders.from_start or end_ns - leader_term.last_ns < thresholds.JUST_NOW_NS:
+            return False
+        leader = leader_term.leader
+        if self.leaders.current(leader) is leader_term and leader.resolved.last_seen != leader_term.last:
+            return False
+        own = [progress for progress in self.replication.progresses() if progress.term == leader_term.term]
+        return bool(own) and all(not progress.answered and progress.first_ns == progress.last_ns for progress in own)
 
     def _visibility(self, facts: ClusterFacts, timeout: ElectionTimeout, unread: Sequence[Unread]) -> Visibility:
         return Visibility(

@@ -10,6 +10,7 @@ from raft_dissect.cluster.facts import Leadership, UnseenLeader
 from raft_dissect.cluster.leadership.leader_term import LeaderTerm
 from raft_dissect.cluster.leadership.terms import FROM_LEADERS, proven_term
 from raft_dissect.cluster.tail import tail_since
+from raft_dissect.cluster.timing import SLOWEST, timing
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -120,7 +121,7 @@ class Leaders:
 
     def began(self, leader_terms: Sequence[LeaderTerm]) -> Place | None:
         """Return the first message of the capture, or the start of `leader_terms` if it omits earlier leaderships."""
-        is_whole = not self._leader_terms or self._leader_terms[0] in leader_terms
+        is_whole = not leader_terms or self._leader_terms[0] in leader_terms
         return self._began if is_whole else leader_terms[0].first
 
     @property
@@ -262,4 +263,5 @@ def _ended_by(leader_term: LeaderTerm, successor: Place | None, end: Place) -> t
         place, ended_by = min(ends)
         return ended_by, place
     silence = end.time_ns - leader_term.last_ns
-    return ("capture_end" if silence <= max(2 * leader_term.longest_ns, _QUIET_NS) else "unknown"), None
+    usual_ns = min(leader_term.longest_ns, timing(SLOWEST).pause_ns)  # a longer pause was an outage
+    return ("capture_end" if silence <= max(2 * usual_ns, _QUIET_NS) else "unknown"), None
