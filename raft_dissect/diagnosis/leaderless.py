@@ -355,6 +355,22 @@ def _ends(absence: Absence, place: Place) -> bool:
     return absence.ended.time_ns - _NEAR_NS <= place.time_ns <= max(absence.ended, reached).time_ns + _NEAR_NS
 
 
+def _links_blocked(facts: ClusterFacts, interval: Leaderless, _: Leadership | None) -> Cause | None:
+    """Cause: voters still cannot reach each other, alone or together with a missing voter."""
+    if interval.ended_by != "capture_end":
+        return None
+    members = quorum(facts, interval.last)
+    blocked = (fault for fault in facts.link_faults if fault.stops_raft and not fault.ended)
+    links = [fault for fault in blocked if fault.sender in members.voters and fault.receiver in members.voters]
+    if not links:
+        return None
+    ends = tuple(dict.fromkeys(name for fault in links for name in (fault.receiver, fault.sender)))
+    where = f"between {'some of ' * (len(ends) > 2)}{servers(ends)}"
+    missing = describe([absence for absence in members.missing if absence.server not in ends])
+    text = ", and ".join(filter(None, (missing, f"traffic {where} is blocked")))
+    return Cause(text, Advice(f"check the firewalls and the network {where}"), ends)
+
+
 def _symptoms(facts: ClusterFacts, interval: Leaderless, leader: Leadership | None) -> Cause:
     """Describe how a leaderless period with no known cause began, and the elections held during it."""
     rounds = [election for election in between(facts.elections, interval.first, interval.last) if not election.pre_vote]
@@ -376,4 +392,5 @@ _CAUSES: tuple[Callable[[ClusterFacts, Leaderless, Leadership | None], Cause | N
     _leader_demoted,
     _leader_missing,
     _disrupted,
+    _links_blocked,
 )

@@ -91,14 +91,22 @@ def _inferred_steps(facts: ClusterFacts, health: Health, findings: Sequence[Find
     if health.leader is not None or health.state == "no_leader":  # otherwise they may be why no leader is visible
         lasting = [finding for finding in lasting if not _affects_only_non_voters(finding, members)]
     if health.state == "no_leader":
-        if members.lacking or len(members.missing) > 1:
-            return (Step("", bring_back(members)),)
-        return tuple(Step(KINDS[finding.kind].headline, finding.action) for finding in lasting[:1])
+        return tuple(_towards_a_leader(members, lasting))
     if any(KINDS[finding.kind].subject == "peers" for finding in lasting):
         step = Step(lasting[0].summary if health.leader else "", lasting[0].action)
         return (step,) if facts.link_faults or health.state in ("healthy", "degraded") else ()
     steps = [*_faults(facts, members, lasting, findings), *(_slow_writes(findings) if health.leader else ())]
     return tuple(dict.fromkeys(steps))
+
+
+def _towards_a_leader(members: Quorum, lasting: Sequence[Finding]) -> Iterator[Step]:
+    """Yield the action for the main cause of a lost leader, and for a missing voter that it does not cover."""
+    if members.lacking or len(members.missing) > 1:
+        yield Step("", bring_back(members))
+    elif lasting:
+        yield Step(KINDS[lasting[0].kind].headline, lasting[0].action)
+        if any(absence.server not in lasting[0].servers for absence in members.missing):
+            yield Step("", bring_back(members))
 
 
 def _faults(

@@ -80,3 +80,12 @@ def test_the_exit_of_a_traced_server_needs_no_raft_traffic():
     """The only voter of two members is killed."""
     (finding,), _ = root_causes(TEST_DATA / "sole-voter-exits.pcapng.xz")
     assert (finding.kind, finding.servers) == ("server_down", ("10.77.0.1",))
+
+
+def test_a_lost_leader_is_explained_by_a_missing_voter_and_a_blocked_link():
+    """10.77.0.2 was unplugged, and the firewall of 10.77.0.1 rejects the third voter."""
+    report = analyze(next(TEST_DATA.glob("drills/12001-*/at1.wire.arrival1.pcap.xz")))
+    (found,) = conditions(report)
+    assert "10.77.0.2 is unreachable, and traffic between" in report.root_causes[0].text
+    assert found.next_step.startswith("check the firewalls")
+    assert found.next_step.endswith("bring back server 10.77.0.2")
