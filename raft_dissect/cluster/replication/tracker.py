@@ -202,7 +202,9 @@ class Replication:
         """Return the pending snapshot that a successful result acknowledges; None if there is none."""
         fields, pending, waiting = message.fields, pair.pending, pair.progress.waiting
         acknowledged = fields["last_log_index"]
-        for transfer in list(pending):
+        # A result that was held back behind a gap in its stream arrives after later snapshots.
+        sent = [transfer for transfer in pending if transfer.message.first.time_ns < message.time_ns + _PENDING_NS]
+        for transfer in sent:
             last_index = transfer.last_index
             if transfer.before is not None:
                 _decide(transfer, transfer.before, pair, acknowledged)
@@ -217,13 +219,13 @@ class Replication:
                     _answer(transfer, pending, message.place, "already_had" if had else "installed")
                 else:
                     transfer.answered, transfer.before = message.place, before
-                self._drop_repeated(pending, last_index)
+                self._drop_repeated(pending, [other for other in sent if other.last_index == last_index])
                 return transfer
         return None
 
-    def _drop_repeated(self, pending: list[_Transfer], last_index: int) -> None:
+    def _drop_repeated(self, pending: list[_Transfer], copies: list[_Transfer]) -> None:
         """Mark duplicates as unanswered: a follower silently drops a snapshot that arrives during an installation."""
-        for transfer in [t for t in pending if t.last_index == last_index and t.answered is None]:
+        for transfer in (copy for copy in copies if copy.answered is None):
             transfer.outcome = "unanswered"
             pending.remove(transfer)
 
