@@ -139,13 +139,16 @@ def _in_streams(blocks: Sequence[Block], replace: Callable[[bytes], bytes]) -> I
 
 
 def _segment(block: Block) -> tuple[bytes, int, bytes] | None:
-    """The direction, sequence number and payload of a TCP segment over IPv4; None if a block has no such payload."""
+    """The direction, sequence number and payload of a TCP segment; None if a block has no such payload."""
     _, ethertype, packet = _split(block) if block.type == _PACKET else (b"", b"", b"")
-    if ethertype != _IPV4 or packet[9] != _TCP:
+    if ethertype == _IPV4 and packet[9] == _TCP:
+        addresses, tcp = packet[12:20], packet[(packet[0] & 15) * 4 :]
+    elif ethertype == _IPV6 and packet[6] == _TCP:
+        addresses, tcp = packet[8:40], packet[40:]
+    else:
         return None
-    tcp = packet[(packet[0] & 15) * 4 :]
     data = tcp[(tcp[12] >> 4) * 4 :]
-    return (packet[12:20] + tcp[:4], int.from_bytes(tcp[4:8], "big"), data) if data else None
+    return (addresses + tcp[:4], int.from_bytes(tcp[4:8], "big"), data) if data else None
 
 
 def _rewritten(
