@@ -203,7 +203,8 @@ class Replication:
         fields, pending, waiting = message.fields, pair.pending, pair.progress.waiting
         acknowledged = fields["last_log_index"]
         # A result that was held back behind a gap in its stream arrives after later snapshots.
-        sent = [transfer for transfer in pending if transfer.message.first.time_ns < message.time_ns + _PENDING_NS]
+        until_ns = message.place.time_ns + _PENDING_NS
+        sent = [transfer for transfer in pending if transfer.message.first.time_ns < until_ns]
         for transfer in sent:
             last_index = transfer.last_index
             if transfer.before is not None:
