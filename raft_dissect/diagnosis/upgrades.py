@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.findings import Advice, Description, Finding
+from raft_dissect.diagnosis.findings import Advice, Description, Finding, Step
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.observed.client_activity import QUIET_NS
+from raft_dissect.util.addresses import is_place
 from raft_dissect.util.units import counted, duration
 from raft_dissect.values.host import HEARTBEAT_ROUND_SECONDS, JOINING, NodeRecord
 from raft_dissect.wire.errors import MalformedError
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _HEAD, _ROWS = 8, 7
+_ROWS_PER_PAGE = 16
+"""With more members, `nodes` may take several pages, of which the log has only those that changed."""
 
 
 def pending_upgrades(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
@@ -77,6 +80,21 @@ def offline_members(facts: ClusterFacts) -> Iterator[Finding]:
                 servers=(name,),
                 evidence=(place,),
             )
+
+
+def unaccounted_members(facts: ClusterFacts) -> Step | None:
+    """Return the doubt about Raft members that `nodes` lacks or marks as pending, as it does during every join."""
+    _, records = _stored(facts) or (None, ())
+    if not records or len(facts.listed) > _ROWS_PER_PAGE:
+        return None
+    recorded = {record.address for record in records}
+    names = [name for name, member in facts.listed if is_place(member.address) and member.address not in recorded]
+    if not names:
+        return None
+    return Step(
+        f"the cluster database has no joined member at the Raft address of {servers(names)}",
+        f"unless a join is in progress, check the daemon's log on {servers(names)} and on the leader",
+    )
 
 
 def _stored(facts: ClusterFacts) -> tuple[Place, Sequence[NodeRecord]] | None:

@@ -19,6 +19,7 @@ from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
 from raft_dissect.diagnosis.next_step import capture_at, next_steps, receiving, remarks
+from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.results.members import MemberState, member_states
 from raft_dissect.util.addresses import split
@@ -288,7 +289,7 @@ def _doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follower: S
             return young
     unstable = [name for name in members.voters if is_unstable(facts, name)]
     if not unstable:
-        return None
+        return unaccounted_members(facts)
     return Step(
         f"{servers(unstable)} restarted or disconnected moments ago",
         f"check the log of {servers(unstable)}, unless a restart was planned; capture for longer",

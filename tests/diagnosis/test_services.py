@@ -82,6 +82,7 @@ def test_the_versions_and_the_missed_heartbeats_are_read_from_the_log_of_lxd(tmp
         ({}, 9, None, ""),
         ({"extensions": 315}, 9, "degraded", "an upgrade is incomplete"),
         ({"offline_seconds": 40}, 9, "degraded", "server node3 is marked offline"),
+        ({"address": address(9)}, 9, "unknown", "no joined member at the Raft address of server node3"),
         ({"extensions": 315}, 90, "unknown", "its log has not been written for"),
     ],
 )
