@@ -204,8 +204,9 @@ class _Server:
 
     def _unanswered_client(self, idle: SilentPeriod) -> Place | None:
         asked = self._unanswered(self._evidence.at_port(self._name, "sent"), idle)
-        until_ns = (idle.until or self._end).time_ns
-        return asked if asked is not None and until_ns - asked.time_ns >= self._timing.following_ns else None
+        if asked is None or self._evidence.raft_to(self._name).within(asked.time_ns, asked.time_ns):
+            return None  # the response to a Raft request needs another connection, which may be stuck
+        return asked if (idle.until or self._end).time_ns - asked.time_ns >= self._timing.following_ns else None
 
     def _closed_a_connection(self, last: Place) -> bool:
         """Whether the server closed a Raft connection right after its last message, which a hung process cannot do."""
