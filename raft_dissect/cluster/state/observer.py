@@ -126,7 +126,7 @@ class Observers:
     def may_lose_packets(self, name: ServerName, peers: Collection[ServerName], first: Place, last: Place) -> bool:
         """Whether a server's own packets to some peers went unanswered in a period, or left no trace on the wire."""
         evidence, period = self._evidence, (first.time_ns, last.time_ns)
-        if any(self._failing(name, peer, period) for peer in peers):
+        if any(self._failing(name, peer, period) for peer in peers) or not self._shows_a_response:
             return True
         if not evidence.lifecycle or not evidence.raft_from(name).within(*period):
             return False
@@ -224,7 +224,8 @@ class Observers:
             return True
         observer, *others = {outage.sender for outage in failing}
         if others:
-            return True  # several hosts do not lose their links at once
+            # Several hosts do not lose their links at once, unless nothing shows that the network works at all.
+            return any(outage.of_kind("unresolved") for outage in failing) or self._shows_a_response
         if any(self._witnesses(observer, *found, episode, tested) for found in self._responses(observer)):
             return True
         if self._may_have_moved(observer, episode):
@@ -233,6 +234,13 @@ class Observers:
             return False  # it receives, but not even its ACKs leave the host
         hosts = (found for found in self._evidence.packets_by_host if found[0] not in (observer, episode.server))
         return any(self._witnesses(observer, *found, episode, tested) for found in hosts)
+
+    @cached_property
+    def _shows_a_response(self) -> bool:
+        return any(
+            route.timelines("lived") or route.timelines("refused") or any(held.is_acknowledged for held in route.open)
+            for _, _, route in self._evidence.visits
+        )
 
     def _witnesses(
         self, observer: ServerName, peer: ServerName, signs: LifeSigns, episode: Episode, tested: _Period
