@@ -224,8 +224,19 @@ def _is_blocked(outage: Outage, others: Sequence[Outage], losses: Sequence[LinkF
         return False
     return (
         until.time_ns - outage.first.time_ns >= _least_ns(outage, others, evidence)
-        and not is_lossy(losses, {outage.sender, outage.receiver}, outage.first, until)
+        and not _is_random_loss(outage, until, losses)
         and (_attempts(connects) >= thresholds.MIN_REFUSALS or not _raft_flows(outage, evidence))
+    )
+
+
+def _is_random_loss(outage: Outage, until: Place, losses: Sequence[LinkFault]) -> bool:
+    """Whether an outage is on a lossy link, or is short and at a server with several lossy links."""
+    ends = {outage.sender, outage.receiver}
+    if is_lossy(losses, ends, outage.first, until):
+        return True
+    return until.time_ns - outage.first.time_ns < thresholds.LOSSY_STALL_NS and any(
+        len({frozenset(loss[:2]) for loss in losses if is_lossy([loss], {end}, outage.first, until)}) > 1
+        for end in ends
     )
 
 
