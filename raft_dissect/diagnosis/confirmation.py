@@ -13,7 +13,7 @@ from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
-    from raft_dissect.cluster.facts import Absence, ClusterFacts
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName
     from raft_dissect.diagnosis.findings import Finding
 
 
@@ -28,7 +28,7 @@ def absence_ns(absence: Absence, facts: ClusterFacts) -> int:
     if absence.kind == "down" or is_hang_of_replaced_leader(absence, facts):
         return following_ns
     if absence.kind == "gone" and absence.ended is None:
-        return facts.timing.campaign_ns  # a server behind a firewall looks unreachable until it requests votes
+        return _gone_ns(absence.server, facts)
     return max(2 * following_ns, thresholds.LOSSY_STALL_NS * _may_be_packet_loss(absence, facts))
 
 
@@ -52,13 +52,22 @@ def finding_ns(finding: Finding, facts: ClusterFacts) -> int:
     """Return how long successive diagnoses must have contained a finding."""
     least_ns = max(round(KINDS[finding.kind].hold_seconds * SECOND_NS), facts.timing.hung_ns)
     if finding.kind == "server_gone":
-        return facts.timing.campaign_ns - thresholds.GONE_NS  # as for its absence, which is that old at first
+        return _gone_ns(finding.servers[0], facts) - thresholds.GONE_NS  # its absence is that old at first
     own = (absence for absence in facts.absences if absence.server in finding.servers)
     if finding.kind in ("server_down", "peers_down") and any(_may_run_elsewhere(absence, facts) for absence in own):
         return facts.timing.reconnect_ns - thresholds.JUST_NOW_NS  # as for its absence
     if finding.kind == "partition" and not _blocks_new_connections(finding, facts):
         return facts.timing.reconnect_ns  # until then, a firewall that has lost its state looks the same
     return least_ns
+
+
+def _gone_ns(name: ServerName, facts: ClusterFacts) -> int:
+    """Return how long a running host can look unreachable: until it requests votes, or else until its next keep-alive.
+
+    A peer with which there was no Raft traffic may simply follow its leader, and have no reason to request votes.
+    """
+    is_only_dialled = all(lost.kind == "unanswered" for lost in facts.unreached if lost.receiver == name)
+    return max(facts.timing.campaign_ns, thresholds.VANISHED_NS * (is_only_dialled and not facts.last_seen(name)))
 
 
 def _may_run_elsewhere(absence: Absence, facts: ClusterFacts) -> bool:

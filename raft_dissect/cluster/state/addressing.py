@@ -81,7 +81,7 @@ class _Address:
         else:
             first = next((place for place in suspect if self._broke_connections(place)), None)
         if first is None and (back is not None or not suspect):
-            return None
+            return self._contested(changes)
         is_settled = back is not None and evidence.end.time_ns - last.time_ns > thresholds.NEIGHBOUR_NS
         successor = next(map(evidence.directory.on, self._other_hosts(claims[0].mac)), None)
         # The server's own host sees no failed attempts, because they go to the new holder of the address.
@@ -93,6 +93,14 @@ class _Address:
             macs=tuple(dict.fromkeys(claim.mac for claim in claims)),
             claims=tuple(change.place for change in changes),
         )
+
+    def _contested(self, changes: Sequence[Claim]) -> Rebinding | None:
+        """Each peer has its own neighbour table, so one that works does not show that the others reach the server."""
+        is_contested = len(changes) >= _MIN_CHANGES and any(change.is_unsolicited for change in changes)
+        recently_ns = self._evidence.end.time_ns - thresholds.NEIGHBOUR_NS
+        if not (is_contested and self._lost and changes[-1].place.time_ns > recently_ns):
+            return None
+        return self._period(changes[0].place)._replace(basis="new_mac")
 
     def _was_working(self, change: Place) -> bool:
         since_ns = change.time_ns - self._evidence.timing.following_ns
