@@ -132,11 +132,23 @@ def _problem(
         return "unresolved"
     if not any(map(facts.server, names.values())):
         return "other_cluster"
-    # Only voters lead, and a leader does not replicate to spares.
     leader = facts.acting_leader(evidence.end.time_ns)
-    spares = (name for member, name in names.items() if member.role == "spare" and listed.place is None)
-    is_outdated = (leader is not None and leader.leader in unlisted) or any(_follows(name, facts) for name in spares)
-    return "outdated" if is_outdated else None
+    is_stale = listed.place is None and any(
+        _exceeds_role(name, member, facts, evidence) for member, name in names.items()
+    )
+    return "outdated" if is_stale or (leader is not None and leader.leader in unlisted) else None
+
+
+def _exceeds_role(name: ServerName, member: Member, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether the latest traffic contradicts a role: only voters lead, and a leader does not replicate to spares."""
+    if member.role == "voter":
+        return False
+    end_ns, timing = evidence.end.time_ns, facts.timing
+    if any(last.leader == name and end_ns - last.last.time_ns <= timing.following_ns for last in facts.leaders[-1:]):
+        return True
+    is_awaited = any(silence.follower == name and not silence.ended for silence in facts.silences)
+    is_addressed = is_awaited and evidence.raft_to(name).first_from(end_ns - timing.reconnect_ns) is not None
+    return member.role == "spare" and (is_addressed or _follows(name, facts))
 
 
 def _follows(name: ServerName, facts: ClusterFacts) -> bool:
