@@ -36,8 +36,7 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
     steps = [Step(finding.summary, finding.action, is_direct=True) for finding in direct]
     covered = {name for finding in direct for name in finding.servers if KINDS[finding.kind].subject != "certificate"}
     if health.state == "no_leader" and health.members.lacking:
-        own = (step for step, finding in zip(steps, direct, strict=True) if not _shows_absence(finding, health.members))
-        return *own, Step("", bring_back(health.members))
+        return tuple(_towards_a_quorum(health.members, direct))
     if health.leader is None:  # what a server without a leader infers from silence is less certain
         aborts = (finding for finding in findings if finding.kind == "handshakes_aborted" and is_ongoing(finding))
         return *steps, *map(_with_reason, aborts)
@@ -79,10 +78,16 @@ def _is_remark(finding: Finding, health: Health) -> bool:
     return health.leader is not None and all(name in health.members.others for name in finding.servers)
 
 
-def _shows_absence(finding: Finding, members: Quorum) -> bool:
-    """Whether a finding says no more than that a voter must be brought back."""
-    is_plain = KINDS[finding.kind].subject == "absence" and finding.severity == "warning"
-    return is_plain and any(absence.server == finding.servers[0] for absence in members.missing)
+def _towards_a_quorum(members: Quorum, direct: Sequence[Finding]) -> Iterator[Step]:
+    """Yield the direct findings that say more than that a peer is missing, and the voters to bring back."""
+    missing = {absence.server for absence in members.missing}
+    stopped = {finding.servers[0] for finding in direct if finding.kind == "not_running"}
+    for finding in direct:
+        is_plain = KINDS[finding.kind].subject == "absence" and finding.severity == "warning"
+        if not is_plain or finding.servers[0] not in missing - stopped:
+            yield Step(finding.summary, finding.action, is_direct=True)
+    if missing - stopped:
+        yield Step("", bring_back(members))
 
 
 def _inferred_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> tuple[Step, ...]:

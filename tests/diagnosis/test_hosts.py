@@ -88,6 +88,12 @@ def test_a_follower_names_the_voter_that_fails_its_probe(capture, outcome, state
     assert record["next_step"].startswith("server 10.0.0.3 ")
 
 
+def test_the_only_voter_is_not_simply_started_again(capture):
+    record = health(capture(host(1, ("voter",), process=None)))
+    assert record["state"] == "no_leader"
+    assert record["next_step"].endswith("is not running: check its log, and start it")
+
+
 def test_a_voter_that_the_leader_cannot_reach_is_missing(capture):
     record = health(capture(host(1, probes={3: "timeout"}), FOLLOWING))
     assert (record["may_fail"], states(record)) == (0, ["leader", "follower", "unreachable"])
