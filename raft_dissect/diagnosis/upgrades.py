@@ -93,7 +93,7 @@ def unaccounted_members(facts: ClusterFacts) -> Step | None:
         return None
     return Step(
         f"the cluster database has no joined member at the Raft address of {servers(names)}",
-        f"unless a join is in progress, check the daemon's log on {servers(names)} and on the leader",
+        "unless a join is in progress, check the leader's log for a failed join or removal",
     )
 
 

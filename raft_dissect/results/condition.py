@@ -56,6 +56,7 @@ _DOUBTS = {
     "incomplete": "the capture dropped packets in its last {}",
     "idle": "its log has not been written for {}, although LXD and Incus store their heartbeats every 10 s by default",
     "no_client": "{server} has no client connection to it, while all other voters send statements",
+    "loss": "the members repeatedly retransmitted segments in the last {}",
     "behind": "{server} has been lagging for at least {}",
 }
 """Maps each kind of `WriteDoubt` to its description."""
@@ -223,9 +224,16 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     was_elected = any(election.candidate == leader and election.term == term for election in facts.elections)
     since = found.leader.first if was_elected or found.leader != facts.leaders[0] else None
     faults = tuple(step.fault for step in steps if step.fault)
-    if not steps:
-        known = known._replace(remarks=(*known.remarks, *_slow_followers(facts)))
+    known = known._replace(remarks=(*known.remarks, *_asides(facts, findings, is_healthy=not steps)))
     return known._replace(state="degraded" if steps else "healthy", since=since, next_step=step, faults=faults)
+
+
+def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, is_healthy: bool) -> list[str]:
+    """Return what does not change the state of a cluster with a leader, but may be what the operator looks for."""
+    if not is_healthy:
+        return [step.text for step in [unaccounted_members(facts)] if step is not None]
+    slow = [finding for finding in findings if (finding.kind, finding.severity) == ("slow_network", "warning")]
+    return [*_slow_followers(facts), *(Step(finding.summary, finding.action).text for finding in slow[:1])]
 
 
 def _slow_followers(facts: ClusterFacts) -> list[str]:
@@ -313,6 +321,8 @@ def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> S
     fault = template.format(duration(doubt.seconds), server=suspect)
     if doubt.kind == "no_client":
         return Step(fault, f"check the log of the application on {suspect}, and run `health` there")
+    if doubt.kind == "loss":
+        return Step(fault, "check the network for packet loss; capture for longer")
     if doubt.kind == "idle":
         return Step(fault, f"check the daemon's log on {suspect}, unless `cluster.offline_threshold` is raised")
     slow = [name for name, run in current_slow_stores(facts).items() if run.is_repeated]
@@ -352,7 +362,21 @@ def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], ste
         return joined(": ", (isolated.summary, detail)), isolated.action
     if any(absence.evidence == "exited" and absence.unwatched for absence in facts.absences):
         return "the watched process exited, and a restart would not show", "give --process the program's name"
+    if len(facts.hosts) == 1 and (step := _left_out(facts, facts.hosts[0])) is not None:
+        return step.fault, step.action
     return _LEADER_UNKNOWN[facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"]
+
+
+def _left_out(facts: ClusterFacts, view: HostView) -> Step | None:
+    """Describe the only candidate among running voters. Without a leader, the others would request votes too."""
+    candidates = {election.candidate for election in facts.elections}
+    if view.server is None or candidates != {view.server} or not has_responding_quorum(facts, view):
+        return None
+    name = server(view.server)
+    return Step(
+        f"{name} requests votes and gets no heartbeats, although a majority of the voters responds to probes",
+        f"run `health` on another member, and check there whether {name} is still a member",
+    )
 
 
 def _inspected_follower(facts: ClusterFacts, found: Condition) -> ServerName | None:

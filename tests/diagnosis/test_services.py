@@ -46,6 +46,27 @@ def test_a_voter_whose_application_never_connects_is_named():
     assert "server 10.77.0.3 has no client connection" in record["reason"]
 
 
+def test_a_few_seconds_on_lossy_links_are_not_healthy():
+    """All links lose 5 % of their packets, and have a round-trip time of 100 ms."""
+    record = health(SERVICES / "lossy-links.pcapng.xz")
+    assert record["state"] == "unknown"
+    assert "packet loss" in record["next_step"]
+
+
+def test_a_healthy_cluster_mentions_its_slow_network(monkeypatch):
+    monkeypatch.setattr("raft_dissect.cluster.state.writes._losses", lambda _: None)
+    line = run("health", str(SERVICES / "lossy-links.pcapng.xz")).out
+    assert line.startswith("healthy")
+    assert "round-trip time from server 10.77.0.1" in line
+
+
+def test_a_member_that_was_removed_by_force_is_told_to_check_its_membership():
+    """The LXD daemon of node3 keeps running with its old configuration and its old connections."""
+    record = health(SERVICES / "removed-member.pcapng.xz")
+    assert record["state"] == "unknown"
+    assert "is still a member" in record["next_step"]
+
+
 def test_a_member_is_named_in_the_middle_of_a_snapshot_in_clear_text():
     assert "server 10.77.0.4 is not up to date" in health(SERVICES / "mid-snapshot.clear.pcapng.xz")["next_step"]
 
@@ -83,6 +104,7 @@ def test_the_versions_and_the_missed_heartbeats_are_read_from_the_log_of_lxd(tmp
         ({"extensions": 315}, 9, "degraded", "an upgrade is incomplete"),
         ({"offline_seconds": 40}, 9, "degraded", "server node3 is marked offline"),
         ({"address": address(9)}, 9, "unknown", "no joined member at the Raft address of server node3"),
+        ({"address": address(9), "extensions": 315}, 9, "degraded", "no joined member"),
         ({"extensions": 315}, 90, "unknown", "its log has not been written for"),
     ],
 )

@@ -31,6 +31,8 @@ if TYPE_CHECKING:
     from raft_dissect.tls.estimates.links import EncryptedLink
 
 _MIN_SAMPLES = 10
+_LOSSY_SECONDS = 3
+"""Losses in so many different seconds are more than one burst."""
 _REPEATED = 4
 """So many slow statements in a row are more than the clients that one stall usually delays."""
 
@@ -80,13 +82,25 @@ def with_estimated_writes(facts: ClusterFacts, evidence: Evidence, links: Iterab
 
 
 def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
-    """Add a `write_doubt` if an inspected follower is slow, or a host shows that expected writes do not take place."""
+    """Add a `write_doubt` if an inspected follower is slow, expected writes do not take place, or links are lossy."""
     if facts.current_leader is None:
         return facts
     leader = facts.current_leader.leader
     own = _of_follower(facts, evidence, facts.hosts[0].server) if len(facts.hosts) == 1 else None
     missed = (_of_host(facts, evidence, view, leader) for view in facts.hosts)
-    return facts._replace(write_doubt=own or facts.write_doubt or next(filter(None, missed), None))
+    return facts._replace(write_doubt=own or facts.write_doubt or next(filter(None, missed), _losses(evidence)))
+
+
+def _losses(evidence: Evidence) -> WriteDoubt | None:
+    """Return a doubt if all links together lose segments so often that a longer watch may prove packet loss."""
+    end_ns = evidence.end.time_ns
+    recent = range(end_ns - thresholds.STABLE_NS, end_ns)
+    losses = [loss for _, _, route in evidence.contacts for loss in route.losses if loss.place.time_ns in recent]
+    seconds = {loss.place.time_ns // thresholds.TOGETHER_NS for loss in losses}
+    measured = [loss.segments for loss in losses if loss.segments]
+    if len(seconds) < _LOSSY_SECONDS or len(measured) < thresholds.MIN_LOSS_RATE * max(sum(measured), 1):
+        return None
+    return WriteDoubt("loss", (end_ns - min(losses).place.time_ns) / 1e9)
 
 
 def current_slow_stores(facts: ClusterFacts) -> dict[ServerName, SlowStores]:
