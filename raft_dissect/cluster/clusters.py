@@ -150,11 +150,21 @@ class Clusters(Generic[L]):
             self._rows(batch, row, end)
             self._forget_logs()
 
-    def only(self, batch: MessageBatch, row: int, end: int) -> L | None:
-        """Return the listener that can be fed these rows directly; None if they need routing or must be retained."""
-        if len(self._live) != 1 or self._live[0].whole or not self._clusters.keys() >= set(batch.streams[row:end]):
+    def only(self, batch: MessageBatch, row: int, end: int, *, will_retain: bool = False) -> L | None:
+        """Return the listener that can be fed these rows directly; None if they need routing or must be retained.
+
+        With `will_retain`, the caller passes the rows that it has fed to `retain`, so only routing matters.
+        """
+        if len(self._live) != 1 or not self._clusters.keys() >= set(batch.streams[row:end]):
             return None
-        return self._live[0].analysis
+        return self._live[0].analysis if will_retain or not self._live[0].whole else None
+
+    def retain(self, batch: MessageBatch, row: int, end: int) -> None:
+        """Retain the rows that were fed directly to the `only` listener, in case its cluster is merged later."""
+        (cluster,) = self._live
+        if cluster.whole:
+            self._keep(cluster, map(batch.message, range(row, end)))
+            self._forget_logs()
 
     def _forget_logs(self) -> None:
         """Discard the event logs that have overflowed, since they can no longer be replayed."""

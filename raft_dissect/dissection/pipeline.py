@@ -290,6 +290,8 @@ class Dissection:
     def _pass(self, beats: Ticks, time_ns: int, *, skips_idle: bool = False) -> Iterator[tuple[MessageBatch, int]]:
         """Emit the ticks up to `time_ns`."""
         ticks, engine = beats.advance_to(time_ns), self._engine
+        if skips_idle and ticks and ticks[-1] <= min(self._idle_until_ns, engine.timer_ns):
+            ticks = ticks[-1:]
         for tick_ns in ticks:
             if not skips_idle or tick_ns == ticks[-1] or tick_ns >= self._idle_until_ns or tick_ns >= engine.timer_ns:
                 events = engine.pass_time(tick_ns)

@@ -93,10 +93,11 @@ class WatchDriver:
         if until_ns < self._next_ns:
             return row, row
         end = bisect_left(batch.times, until_ns, row, end)
-        cluster = self._clusters.only(batch, row, end)
+        cluster = self._clusters.only(batch, row, end, will_retain=True)
         if cluster is None:
             return row, row
         first, row = row, cluster.consume_steady(batch, row, end)
+        self._clusters.retain(batch, first, row)
         if row < end:
             until_ns = batch.times[row] - batch.times[row] % TICK_NS
         begin = bisect_left(batch.times, until_ns, first, row)

@@ -84,11 +84,9 @@ class Pace:
         if self._is_silent:
             return 0
         numbers = {sender: number for number, sender in enumerate(self._last_message_ns)}
-        senders = {stream: numbers.get(_sender_key(stream), -1) for stream in set(batch.streams[row:end])}
-        if -1 in senders.values():
-            return 0
         last_ns = [min(time_ns, since_ns) for time_ns in self._last_message_ns.values()]
-        return first_pause(batch, row, end, senders, last_ns, PAUSE_NS) + PAUSE_NS
+        paused_ns = first_pause(batch, row, end, lambda stream: numbers.get(_sender_key(stream)), last_ns, PAUSE_NS)
+        return 0 if paused_ns is None else paused_ns + PAUSE_NS
 
     def note_change(self, time_ns: int) -> None:
         """Record something whose consequences may take a minute of polling to show."""

@@ -24,5 +24,5 @@ cdef class Template:
 cpdef Py_ssize_t lasting(MessageBatch batch, Py_ssize_t row, Py_ssize_t end) except -1
 
 
-@cython.locals(sender=Py_ssize_t, time_ns="long long", previous_ns="long long")
-cpdef first_pause(MessageBatch batch, Py_ssize_t row, Py_ssize_t end, dict senders, list last_ns, long long pause_ns)
+@cython.locals(sender=Py_ssize_t, time_ns="long long", last_ns="long long[::1]")
+cpdef first_pause(MessageBatch batch, Py_ssize_t row, Py_ssize_t end, sender_of, list latest_ns, long long pause_ns)

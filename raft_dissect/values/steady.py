@@ -11,10 +11,12 @@ from operator import and_
 from struct import Struct
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.values.batches import WORDS, shape_column
+from raft_dissect.values.batches import WORDS, column, shape_column
 from raft_dissect.wire import form_of, table
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from raft_dissect.values import Message, Stream
     from raft_dissect.values.batches import MessageBatch
     from raft_dissect.wire import Preamble
@@ -110,21 +112,36 @@ def lasting(batch: MessageBatch, row: int, end: int) -> int:
 
 
 def first_pause(
-    batch: MessageBatch, row: int, end: int, senders: dict[Stream | None, int], last_ns: list[int], pause_ns: int
-) -> int:
+    batch: MessageBatch,
+    row: int,
+    end: int,
+    sender_of: Callable[[Stream | None], int | None],
+    latest_ns: list[int],
+    pause_ns: int,
+) -> int | None:
     """Return the earliest time after which a sender has no message for `pause_ns`, or none at all up to `end`.
 
-    `senders` maps each stream to an index of `last_ns`, the times of the senders' latest messages, which are updated.
+    `latest_ns` holds the time of each sender's latest message before `row`, and `sender_of` returns a stream's index in
+    that list. If it returns None for any stream, the result is None.
     """
+    last_ns = column(len(latest_ns))
+    for sender, time_ns in enumerate(latest_ns):
+        last_ns[sender] = time_ns
+    senders: dict[Stream | None, int | None] = {}
     pauses = []
     while row < end:
-        sender, time_ns = senders[batch.streams[row]], batch.times[row]
-        previous_ns = last_ns[sender]
-        if time_ns - previous_ns >= pause_ns:
-            pauses.append(previous_ns)
+        stream, time_ns = batch.streams[row], batch.times[row]
+        known = senders.get(stream)
+        if known is None:
+            known = senders[stream] = sender_of(stream)
+        if known is None:
+            return None
+        sender = known
+        if time_ns - last_ns[sender] >= pause_ns:
+            pauses.append(last_ns[sender])
         last_ns[sender] = time_ns
         row += 1
-    return min(pauses + last_ns)
+    return min(pauses + [last_ns[sender] for sender in range(len(latest_ns))])
 
 
 def template(message: Message, variable_fields: frozenset[str]) -> Template | None:
