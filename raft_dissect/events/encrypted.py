@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.encrypted.discovery import EncryptedClusters
 from raft_dissect.events.pace import is_remark
-from raft_dissect.observed.heartbeats import OVERDUE_NS
+from raft_dissect.observed.activity import OVERDUE_NS
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:

@@ -11,8 +11,20 @@ _new_tuple = tuple.__new__  # twice as fast as the constructor of a named tuple
 PAUSE_NS = 1_250_000_000
 """The shortest pause that is recorded. A healthy dqlite leader can be silent for two heartbeat intervals (1 s)."""
 _PAUSE_NS = PAUSE_NS  # a C constant in the compiled build
+OVERDUE_NS = 1_100_000_000
+"""A sender is overdue after this much silence.
+
+With this value, a check every 100 ms detects every pause that `Activity` records.
+"""
+_NEAR = 3
+"""Searches mostly advance through a timeline, so this many edges after the latest result are tried first."""
 MAX_INTERVALS = 8192
 """Maximum intervals in one timeline. Beyond this limit the oldest are merged, and the pauses between them are lost."""
+
+
+def _moment(time_ns: int) -> Place:
+    """Return a place that stands for a time, and not for a packet."""
+    return _new_tuple(Place, (time_ns, 0, 0))
 
 
 class Timeline:
@@ -33,9 +45,11 @@ class Timeline:
             return bisect_left(edges, (time_ns,))
         low = high = min(self._cursor, len(edges))
         if low and edges[low - 1][0] >= time_ns:
-            low = 0
+            high -= 1
+            low = 0 if high and edges[high - 1][0] >= time_ns else high
         elif high < len(edges) and edges[high][0] < time_ns:
-            high = len(edges)
+            low += 1
+            high = low + _NEAR if low + _NEAR < len(edges) and edges[low + _NEAR][0] >= time_ns else len(edges)
         while low < high:  # in C, comparing the times is faster than comparing tuples
             middle = (low + high) // 2
             if edges[middle][0] < time_ns:
@@ -48,14 +62,15 @@ class Timeline:
     def add(self, first: Place, last: Place, join_ns: int = 0) -> None:
         """Add an interval, and merge it with any existing interval that is at most `join_ns` away."""
         edges = self.edges
-        low = high = len(edges)
-        if edges and edges[-1][0] >= first[0] - join_ns:  # otherwise it follows all intervals, as most do
+        if not edges or edges[-1][0] < first[0] - join_ns:  # it follows all intervals, as most do
+            edges += first, last
+        else:
             low = self._count_before(first[0] - join_ns)
             high = self._count_before(last[0] + join_ns + 1)
             low, high = low - low % 2, high + high % 2
-        if low < high:
-            first, last = min(first, edges[low]), max(last, edges[high - 1])
-        edges[low:high] = first, last
+            if low < high:
+                first, last = min(first, edges[low]), max(last, edges[high - 1])
+            edges[low:high] = first, last
         if len(edges) > 2 * MAX_INTERVALS:
             del edges[1 : MAX_INTERVALS // 2 * 2 - 1]
 
@@ -81,7 +96,7 @@ class Timeline:
         """
         number = self._count_before(time_ns + 1)
         if number % 2 and self.edges[number - 1][0] < time_ns:
-            return _new_tuple(Place, (time_ns, 0, 0))
+            return _moment(time_ns)
         return self.edges[number - 1] if number else None
 
     def first_from(self, time_ns: int) -> Place | None:
@@ -91,7 +106,7 @@ class Timeline:
         """
         number = self._count_before(time_ns)
         if number % 2 and self.edges[number][0] > time_ns:
-            return _new_tuple(Place, (time_ns, 0, 0))
+            return _moment(time_ns)
         return self.edges[number] if number < len(self.edges) else None
 
     def end_of(self, time_ns: int) -> int:
@@ -123,10 +138,10 @@ class _Joined(Timeline):
         return joined.intervals(since_ns)
 
     def last_until(self, time_ns: int) -> Place | None:
-        return Place(time_ns, 0) if self._is_in_pause(time_ns) else Timeline.last_until(self, time_ns)
+        return _moment(time_ns) if self._is_in_pause(time_ns) else Timeline.last_until(self, time_ns)
 
     def first_from(self, time_ns: int) -> Place | None:
-        return Place(time_ns, 0) if self._is_in_pause(time_ns) else Timeline.first_from(self, time_ns)
+        return _moment(time_ns) if self._is_in_pause(time_ns) else Timeline.first_from(self, time_ns)
 
     def end_of(self, time_ns: int) -> int:
         edges, number = self.edges, self._count_before(time_ns + 1)
@@ -138,12 +153,14 @@ class _Joined(Timeline):
 class Activity:
     """Builds a timeline packet by packet, cheaply enough for the fast path."""
 
-    __slots__ = ("_first", "_last_file", "_last_frame", "_timeline", "last_ns")
+    __slots__ = ("_first", "_last_file", "_last_frame", "_timeline", "is_expected", "last_ns")
 
     def __init__(self) -> None:
         self._timeline: Timeline | None = None
         self._first: Place | None = None
         self.last_ns = self._last_frame = self._last_file = 0
+        self.is_expected = False
+        """Whether this is one of `ExpectedHeartbeats.senders`."""
 
     def note(self, time_ns: int, frame: int, file: int) -> None:
         """Record one packet."""
@@ -176,3 +193,45 @@ class Activity:
         if self._first is not None and not (edges and edges[-1] == last):
             self._timeline.add(self._first, _new_tuple(Place, last))
         return self._timeline
+
+
+class ExpectedHeartbeats:
+    """The heartbeats that the analysis expects in encrypted traffic. It skips polling while nothing else arrives.
+
+    The stream engine checks incoming TLS records against them.
+    """
+
+    __slots__ = ("only_heartbeats", "senders", "until_ns")
+
+    def __init__(self) -> None:
+        self.senders: list[Activity] = []
+        """The TCP directions that repeatedly send the same size of small TLS record.
+
+        The stream engine holds a reference to this list, so modify it in place.
+        """
+        self.only_heartbeats = True
+        """False once a TLS record other than an expected heartbeat has arrived."""
+        self.until_ns = 0
+        """The time at which the analysis polls even if only heartbeats have arrived."""
+
+    def expect(self, senders: list[Activity], until_ns: int) -> None:
+        """Replace the expected heartbeats. An empty `senders` list means that none are expected."""
+        for sender in self.senders:
+            sender.is_expected = False
+        for sender in senders:
+            sender.is_expected = True
+        self.senders[:], self.until_ns, self.only_heartbeats = senders, until_ns, True
+
+    def is_overdue(self, now_ns: int) -> bool:
+        """Whether any sender has been silent for at least `OVERDUE_NS`."""
+        return any(now_ns - sender.last_ns >= OVERDUE_NS for sender in self.senders)
+
+    def due_ns(self) -> int:
+        """Return the time of the next poll, assuming that no further heartbeat arrives; 0 if none is expected."""
+        if not self.senders:
+            return 0
+        last_ns = self.senders[0].last_ns
+        for sender in self.senders:  # faster than `min`, and runs for every round of heartbeats
+            if sender.last_ns < last_ns:
+                last_ns = sender.last_ns
+        return min(last_ns + OVERDUE_NS, self.until_ns)

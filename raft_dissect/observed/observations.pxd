@@ -21,13 +21,16 @@ cdef class ObservedConnection:
 
 cdef class Connections:
     cdef public list open, ends, losses, aborts
+    cdef list _end_times
     cdef dict _finished
     cdef Py_ssize_t _limit
     cdef object _round_trips
 
     cdef Timeline _timeline(self, evidence_kind)
+    cdef list _ending(self)
 
     @cython.locals(connection=ObservedConnection)
     cdef _reduce(self)
 
     cdef _absorb(self, ObservedConnection connection)
+    cdef _add_end(self, end)

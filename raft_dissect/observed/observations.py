@@ -6,15 +6,14 @@ port responded". Failed attempts are reported as `TransportEvent` and `HostNotic
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
+from bisect import bisect_left, bisect_right
 from collections import deque
 from sys import intern
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-from raft_dissect.observed.activity import PAUSE_NS, Activity, Timeline
+from raft_dissect.observed.activity import PAUSE_NS, Activity, ExpectedHeartbeats, Timeline
 from raft_dissect.observed.client_activity import ClientActivity
 from raft_dissect.observed.hardware import HardwareAddresses
-from raft_dissect.observed.heartbeats import ExpectedHeartbeats
 from raft_dissect.util.addresses import split
 from raft_dissect.util.percentiles import Histogram
 from raft_dissect.util.units import NEVER_NS
@@ -275,7 +274,7 @@ _NOTHING: list[Any] = []
 class Connections:
     """A group of related connections. Finished ones are reduced to timelines, to bound memory."""
 
-    __slots__ = ("_finished", "_limit", "_round_trips", "aborts", "ends", "losses", "open")
+    __slots__ = ("_end_times", "_finished", "_limit", "_round_trips", "aborts", "ends", "losses", "open")
 
     def __init__(self) -> None:
         self.open: list[ObservedConnection] = []
@@ -284,6 +283,8 @@ class Connections:
         self._round_trips: Histogram | None = None
         self.ends: list[End] = _NOTHING
         """The first FIN or RST of each finished connection, in chronological order. Brief connections are excluded."""
+        self._end_times: list[int] = _NOTHING
+        """The times of `ends`, which are several times faster to search than nested tuples."""
         self.losses: list[Loss] = _NOTHING
         self.aborts: list[Abort] = _NOTHING
 
@@ -339,26 +340,37 @@ class Connections:
 
         Closes after `until_ns` may be omitted, which keeps the cost independent of the length of the capture.
         """
-        self._reduce()
-        ending = [connection.end for connection in self.open if connection.end and not connection.is_brief]
-        first = last = bisect_left(self.ends, ((since_ns,),))
-        while last < len(self.ends) and self.ends[last].place.time_ns <= until_ns:  # most periods are short
-            last += 1
-        return sorted(self.ends[max(first - 1, 0) : last] + ending)
+        ending = self._ending()
+        first = bisect_left(self._end_times, since_ns)
+        last = bisect_right(self._end_times, until_ns, first)
+        found = self.ends[max(first - 1, 0) : last]
+        return sorted(found + ending) if ending else found
+
+    def ended_within(self, first_ns: int, last_ns: int) -> list[End]:
+        """Return the connection closes from `first_ns` to `last_ns`, inclusive. Brief connections are excluded."""
+        ending = [end for end in self._ending() if first_ns <= end.place.time_ns <= last_ns]
+        found = self.ends[bisect_left(self._end_times, first_ns) : bisect_right(self._end_times, last_ns)]
+        return sorted(found + ending) if ending else found
 
     def forget(self, before_ns: int) -> None:
         """Drop everything that ended before `before_ns`."""
         self._reduce()
-        for evidence_kind in (*_PAYLOAD_KINDS, *self._finished):
-            for timeline in self.timelines(evidence_kind):
-                timeline.forget(before_ns)
-        del self.ends[: max(bisect_left(self.ends, ((before_ns,),)) - 1, 0)]
+        payloads = [connection.timeline(kind) for connection in self.open for kind in _PAYLOAD_KINDS]
+        for timeline in (*self._finished.values(), *filter(None, payloads)):
+            timeline.forget(before_ns)
+        outdated = max(bisect_left(self._end_times, before_ns) - 1, 0)
+        del self.ends[:outdated], self._end_times[:outdated]
         self.losses = [loss for loss in self.losses if loss.place.time_ns >= before_ns]
         self.aborts = [abort for abort in self.aborts if abort.place.time_ns >= before_ns]
 
     def _timeline(self, evidence_kind: EvidenceKind) -> Timeline:
         self._finished = self._finished or {}
         return self._finished.get(evidence_kind) or self._finished.setdefault(evidence_kind, Timeline())
+
+    def _ending(self) -> list[End]:
+        """Bring `ends` up to date, and return the closes of the connections that are not finished yet."""
+        self._reduce()
+        return [connection.end for connection in self.open if connection.end and not connection.is_brief]
 
     def _reduce(self) -> None:
         has_finished = False
@@ -368,7 +380,7 @@ class Connections:
                 self._absorb(connection)
         if has_finished:
             self.open = [other for other in self.open if not other.is_over]
-            del self.ends[:-MAX_MARKS]
+            del self.ends[:-MAX_MARKS], self._end_times[:-MAX_MARKS]
 
     def _absorb(self, connection: ObservedConnection) -> None:
         """Add the evidence of a finished connection to the timelines."""
@@ -383,8 +395,14 @@ class Connections:
             self._round_trips = self._round_trips or Histogram()
             self._round_trips.merge(connection.round_trips)
         if connection.end is not None and not connection.is_brief:
-            self.ends = self.ends or []
-            insort(self.ends, connection.end)
+            self._add_end(connection.end)
+
+    def _add_end(self, end: End) -> None:
+        if not self.ends:
+            self.ends, self._end_times = [], []
+        number = bisect_right(self.ends, end) if self.ends and end < self.ends[-1] else len(self.ends)
+        self.ends.insert(number, end)
+        self._end_times.insert(number, end.place.time_ns)
 
 
 class Observations:

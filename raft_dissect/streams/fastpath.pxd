@@ -2,6 +2,7 @@
 
 import cython
 
+from raft_dissect.observed.activity cimport ExpectedHeartbeats
 from raft_dissect.util cimport octets
 from raft_dissect.values.batches cimport MessageBatch, PacketBlock, PacketColumns
 from raft_dissect.streams.directions cimport Direction, FramerState, Host
@@ -31,7 +32,7 @@ cdef class FastPath:
     cdef bint _keep_payload
     cdef object _slow
     cdef object _reordered
-    cdef object _heartbeats
+    cdef ExpectedHeartbeats _heartbeats
     cdef public bint sees_acknowledgements
     cdef long long _limit
     cdef long long _until

@@ -23,7 +23,7 @@ from raft_dissect.wire import Preamble, table
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from raft_dissect.observed.heartbeats import ExpectedHeartbeats
+    from raft_dissect.observed.activity import ExpectedHeartbeats
     from raft_dissect.streams.directions import Direction
     from raft_dissect.streams.payload import Samples
     from raft_dissect.values.batches import MessageBatch, PacketBlock

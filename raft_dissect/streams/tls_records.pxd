@@ -2,6 +2,7 @@
 
 import cython
 
+from raft_dissect.observed.activity cimport Activity
 from raft_dissect.util cimport octets
 
 cdef int _APPLICATION_DATA, _NO_RECORD
@@ -14,7 +15,7 @@ cpdef bint starts_record(bytes data) except -1
 
 
 cdef class RecordFollower:
-    cdef object _activity
+    cdef Activity _activity
     cdef bytes _body
     cdef bint _by_client
     cdef object _connection

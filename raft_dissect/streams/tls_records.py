@@ -102,7 +102,7 @@ class RecordFollower:
             else:
                 at += self._next - position
         is_heartbeat = length == _HEADER + self._size and self._size <= _HEARTBEAT_RECORD and not self._remaining
-        is_expected = is_heartbeat and self._activity in self._senders
+        is_expected = is_heartbeat and self._activity.is_expected
         if self._senders and not is_expected:
             self._connection.observations.heartbeats.only_heartbeats = False
         is_turn = time_ns - self._last_ns >= _TURN_NS
