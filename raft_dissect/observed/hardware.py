@@ -37,6 +37,11 @@ class HardwareAddresses:
         """Record a packet that only the holder of an address can send."""
         put(self.confirmed_ns, host, time_ns, _MAX_HOSTS)
 
+    def mac_of(self, host: str) -> str | None:
+        """Return the MAC address of the latest claim for an IP address."""
+        known = self.claims.get(host)
+        return known[-1].mac if known else None
+
     def note(self, host: str, claim: Claim) -> bool:
         """Record a claim, and return whether the MAC address changed."""
         known = self.claims.get(host, [])

@@ -88,7 +88,7 @@ class Notices:
             found = below_network(data, offset, ethertype)
         else:
             return
-        place = Place(packet.time_ns, packet.frame, packet.file)
+        place = _place_of(packet)
         if ethertype == _ETHERTYPE_ARP:
             self._arp(data[offset : offset + 28], place)
         elif ethertype == ETHERTYPE_IPV4 and data[offset + 9 : offset + 10] == bytes([_ICMP]):
@@ -109,12 +109,13 @@ class Notices:
             hops, source, destination = data[21], data[22:38], data[38:54]
         else:
             return
-        place = Place(packet.time_ns, packet.frame, packet.file)
         if host_text(destination) not in self._observed.hardware.claims:
-            self._claims(destination, data[:6], place, is_unsolicited=False)
+            self._claims(destination, data[:6], _place_of(packet), is_unsolicited=False)
         # A reset may come from any host that wrongly receives the packets for this address.
         if hops == _INITIAL_HOPS and not segment.flags & RST and any(data[6:12]):
-            self._observed.sources.note(host_text(source), Claim(place, data[6:12].hex(":"), is_unsolicited=False))
+            host, mac, sources = host_text(source), data[6:12].hex(":"), self._observed.sources
+            if sources.mac_of(host) != mac:
+                sources.note(host, Claim(_place_of(packet), mac, is_unsolicited=False))
 
     def probed(self, source: Endpoint, target: str, time_ns: int) -> None:
         """Record a probe of `health`, which probes all members at once.
@@ -222,3 +223,7 @@ class Notices:
         self._observed.hardware.confirm(host, place.time_ns)
         for key in [key for key in self._resolutions if key[1] == host]:
             del self._resolutions[key]
+
+
+def _place_of(packet: Packet) -> Place:
+    return Place(packet.time_ns, packet.frame, packet.file)

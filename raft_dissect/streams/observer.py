@@ -42,7 +42,7 @@ class Observer:
             self.observations.first_ns = self.observations.first_ns or place.time_ns
             self.observations.sees_tcp = not segment.has_synthesized_header or bool(flags & ACK and segment.length)
         observed.is_synthesized = direction.stream.synthesized
-        if not segment.has_synthesized_header or (flags & ACK and not flags & SYN and not observed.is_synthesized):
+        if (flags & ACK and not flags & SYN and not observed.is_synthesized) or not segment.has_synthesized_header:
             direction.host.activity.note(place.time_ns, place.frame, place.file)
         if not observed.is_acknowledged and flags & (ACK | RST) == ACK:
             observed.note_ack(by_client, place.time_ns)

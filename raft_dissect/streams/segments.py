@@ -81,8 +81,8 @@ class Segment(NamedTuple):
         """Whether the header looks like those of `live --process`: no identification or options, and maximum window."""
         if self.identification:
             return False
-        header = self.packet[self.tcp + 12 : self.tcp + 16]
-        return header[:1] == b"\x50" and header[2:] == b"\xff\xff"
+        packet, tcp = self.packet, self.tcp
+        return packet[tcp + 14 : tcp + 16] == b"\xff\xff" and packet[tcp + 12] == 0x50
 
     @property
     def is_synthesized(self) -> bool:
