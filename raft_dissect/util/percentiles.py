@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from array import array
+from bisect import bisect_left
 from itertools import accumulate
 from typing import TYPE_CHECKING, NamedTuple, cast
 
@@ -164,12 +165,9 @@ class Histogram:
         """Return the cumulative counts for ascending upper `bounds`."""
         between = [0] * (len(bounds) + 1)
         total = 0.0
-        place = 0
         for bucket, times in self._buckets():
             middle = _middle(bucket)
-            while place < len(bounds) and middle > bounds[place]:
-                place += 1
-            between[place] += times
+            between[bisect_left(bounds, middle)] += times
             total += times * middle
         *up_to, samples = accumulate(between)
         return Cumulated(tuple(up_to), samples, total)

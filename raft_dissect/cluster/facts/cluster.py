@@ -153,7 +153,10 @@ class ClusterFacts(NamedTuple):
 
     def server(self, name: ServerName) -> ServerFact | None:
         """Return the server with this name; None if the cluster has none."""
-        return next((server for server in self.servers if server.name == name), None)
+        for server in self.servers:
+            if server.name == name:
+                return server
+        return None
 
     def last_seen(self, name: ServerName) -> Place | None:
         """Return the packet of a server's last message; None if the server is unknown or sent no message."""

@@ -205,13 +205,17 @@ class Transfer(NamedTuple):
     """The target's first message as leader; None unless the transfer succeeded."""
 
 
+_first_of = attrgetter("first")
+
+
 def leader_at(leaders: Sequence[Leadership], place: Place) -> Leadership | None:
     """Return the latest leadership whose first and last messages enclose `place`.
 
     `leaders` must be sorted by first message.
     """
-    begun = bisect_right(leaders, place, key=attrgetter("first"))
-    for number in range(begun - 1, -1, -1):
+    number = bisect_right(leaders, place, key=_first_of)
+    while number:
+        number -= 1
         if place <= leaders[number].last:
             return leaders[number]
     return None

@@ -170,7 +170,7 @@ class Paths:
         self._streams[stream.number] = stream
         sender, receiver = self._ends(stream)
         self._directory.connected(stream, sender.name, receiver.name, place)
-        path = self._path(stream)
+        path = self._path((sender, receiver))
         path.seen(place)
         self._observe(stream, path)
         opening = stream.opening
@@ -200,7 +200,7 @@ class Paths:
     def closed(self, stream: Stream, place: Place) -> None:
         """Record the end of a Raft stream."""
         self.stream(stream, place)
-        self._path(stream).carried(stream)
+        self._path(self._ends(stream)).carried(stream)
         self._acknowledged |= stream.round_trips is not None
         del self._streams[stream.number]
         self._zero_window_ns.pop(stream.number, None)
@@ -214,7 +214,7 @@ class Paths:
         if kind == "refused" or kind == "unanswered":
             self._failed(stream, PathEvent(kind, 1, place, last, stream.number))
             return
-        path = self._path(stream)
+        path = self._path(self._ends(stream))
         if kind == "retransmission":
             self._retransmitting[self._ends(stream)] = path
             insort(path.times, place.time_ns)
@@ -314,8 +314,7 @@ class Paths:
     def _ends(self, stream: Stream) -> tuple[Server, Server]:
         return self._servers.sender(stream).resolved, self._servers.receiver(stream).resolved
 
-    def _path(self, stream: Stream) -> _Path:
-        ends = self._ends(stream)
+    def _path(self, ends: tuple[Server, Server]) -> _Path:
         return self._paths.get(ends) or self._paths.setdefault(ends, _Path())
 
     def _between(self, sender: Server, receiver: Server) -> list[_Path]:
