@@ -60,7 +60,6 @@ def failed_connections(facts: ClusterFacts) -> Iterator[Finding]:
 def broken_connections(facts: ClusterFacts) -> Iterator[Finding]:
     """Report pairs of servers whose connections repeatedly end outside of any known outage."""
     broken: dict[frozenset[ServerName], tuple[tuple[ServerName, ...], list[PathEvent]]] = {}
-    brief: set[int | None] = set()
     for path in facts.paths:
         pair = path.sender, path.receiver
         missing = Spans(
@@ -73,10 +72,10 @@ def broken_connections(facts: ClusterFacts) -> Iterator[Finding]:
             time_ns = event.place.time_ns
             if event.kind in ("reset", "closed") and not missing.touch(time_ns, time_ns):
                 found.append(event)
-        brief |= path.brief()
-    for names, ends in broken.values():
-        if len(ends) >= _MIN_BROKEN:
-            yield _broken(facts, names, sorted(ends, key=lambda end: end.place), brief)
+    repeated = [(names, ends) for names, ends in broken.values() if len(ends) >= _MIN_BROKEN]
+    brief = {stream for path in facts.paths for stream in path.brief()} if repeated else set()
+    for names, ends in repeated:
+        yield _broken(facts, names, sorted(ends, key=lambda end: end.place), brief)
 
 
 def _broken(

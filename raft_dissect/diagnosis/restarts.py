@@ -56,8 +56,10 @@ def _restarts(facts: ClusterFacts, outages: Sequence[Absence]) -> list[Absence]:
 def _cost_the_leadership(facts: ClusterFacts, outage: Absence) -> bool:
     """Whether a leader closed its connections and was replaced. A leader that kept running would reconnect at once."""
     begun_ns, following_ns = outage.begun.time_ns, facts.timing.following_ns
-    first, last = (bisect_left(facts.leaderless, ((ns,),)) for ns in (begun_ns - following_ns, begun_ns + 1))
-    for gap in facts.leaderless[first:last]:
+    for number in range(bisect_left(facts.leaderless, ((begun_ns - following_ns,),)), len(facts.leaderless)):
+        gap = facts.leaderless[number]
+        if gap.first.time_ns > begun_ns:
+            break
         if gap.ended_by == "elected":
             leader = facts.leader_at(gap.first)
             return leader is not None and leader.leader == outage.server

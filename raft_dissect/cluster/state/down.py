@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
-    from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, SilentPeriod
+    from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, RaftLink, SilentPeriod
     from raft_dissect.values import Place
 
 _REFUSED = attempts("port refused")
@@ -117,18 +117,28 @@ def _exits(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Iterato
             yield episode._replace(unwatched=event.place) if is_unwatched else episode
 
 
+def _connection_ends(name: ServerName, evidence: Evidence, since_ns: int) -> list[tuple[Place, str, bool]]:
+    first_ns, last_ns = evidence.since_ns, evidence.end.time_ns
+    found = []
+    for sender, receiver, connections in evidence.links(name):
+        is_client = sender == name
+        peer = str(receiver if is_client else sender)
+        ends = connections.ended(since_ns)
+        found += [
+            (end.place, peer, end.by_client == is_client) for end in ends if first_ns <= end.place.time_ns <= last_ns
+        ]
+    return sorted(found)
+
+
 class _Server:
     def __init__(self, facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> None:
         self._facts, self._name, self._evidence = facts, name, evidence
         self._timing = evidence.timing
-        self._ends = sorted(
-            (end.place, str(peer), end.by_client == (link.sender == name))
-            for link in evidence.links(name)
-            for peer in [link.receiver if link.sender == name else link.sender]
-            for end in link.connections.ended(since_ns)
-            if evidence.since_ns <= end.place.time_ns <= evidence.end.time_ns
-        )
+        self._ends = _connection_ends(name, evidence, since_ns)
         """For each Raft connection that ended: the packet, the peer, and whether this server closed it."""
+        self._end_times = [place.time_ns for place, _, _ in self._ends]
+        self._third_links: dict[str, list[RaftLink]] = {}
+        """The links between each peer and the other servers, filled on demand."""
 
     @cached_property
     def _process(self) -> LifeSigns:
@@ -260,7 +270,7 @@ class _Server:
                 continue
             # In a clean stop, a product closes its other connections a little after those of dqlite.
             within_ns = thresholds.TOGETHER_NS if is_own else thresholds.IN_FLIGHT_NS
-            gap = next(self._process.gaps(place.time_ns, place.time_ns + within_ns), None)
+            gap = self._process.first_gap(place.time_ns, place.time_ns + within_ns)
             if gap is None:
                 alive_ns = min(self._process.unbroken_until(place.time_ns), self._evidence.end.time_ns)
                 until_ns = max(alive_ns - thresholds.TOGETHER_NS, place.time_ns + 1)
@@ -294,7 +304,7 @@ class _Server:
         return next((place for place in ended if ended[-1].time_ns - place.time_ns <= thresholds.TOGETHER_NS), None)
 
     def _between(self, first_ns: int, last_ns: int) -> Sequence[tuple[Place, str, bool]]:
-        return self._ends[bisect_left(self._ends, ((first_ns,),)) : bisect_left(self._ends, ((last_ns + 1,),))]
+        return self._ends[bisect_left(self._end_times, first_ns) : bisect_left(self._end_times, last_ns + 1)]
 
     def disconnected(self) -> Iterator[Episode]:
         """Yield the outages whose only evidence is that all the server's connections ended, with none refused."""
@@ -332,9 +342,8 @@ class _Server:
         was_active = last_sent is not None and first.time_ns - last_sent.time_ns <= self._timing.following_ns
         if len(ends) < 2 or not (was_active or self._has_just_handed_over(first)):
             return False
-        lost = (failure for failure in self._facts.unreached if failure.kind == "unacknowledged" and not failure.ended)
-        timed_out = (failure for failure in lost if self._name in (failure.sender, failure.receiver))
-        if any(failure.place < first for failure in timed_out) or self._has_open_connection(ends[-1][0], gap):
+        has_timed_out = self._first_unacknowledged is not None and self._first_unacknowledged < first
+        if has_timed_out or self._has_open_connection(ends[-1][0], gap):
             return False
         peers = {peer for _, peer, _ in ends}
         own = [is_own for _, _, is_own in ends]
@@ -343,6 +352,13 @@ class _Server:
         if any(own) and self._is_behind_proxy(first, gap):
             return True
         return all(own) or self._left_its_leader(first, gap)
+
+    @cached_property
+    def _first_unacknowledged(self) -> Place | None:
+        """The oldest segment from or to the server that is still unacknowledged."""
+        lost = (failure for failure in self._facts.unreached if failure.kind == "unacknowledged" and not failure.ended)
+        own = (failure.place for failure in lost if self._name in (failure.sender, failure.receiver))
+        return min(own, default=None)
 
     def _has_just_handed_over(self, place: Place) -> bool:
         """Whether the server was recently replaced as leader faster than an election timeout, as in a clean stop."""
@@ -372,13 +388,13 @@ class _Server:
 
     def _peer_may_have_exited(self, peer: str, place: Place) -> bool:
         """Whether a peer refused a connection at that moment, or also lost its connection to a third server."""
-        evidence, name = self._evidence, self._peers.get(peer, peer)
-        if self._peer_refused(peer, place):
-            return True
-        links = (link for link in evidence.links(name) if self._name not in (link.sender, link.receiver))
-        moment = place.time_ns - _SAME_MOMENT_NS, place.time_ns + _SAME_MOMENT_NS
-        ends = (end for link in links for end in link.connections.ended(*moment))
-        return any(abs(end.place.time_ns - place.time_ns) <= _SAME_MOMENT_NS for end in ends)
+        if peer not in self._third_links:
+            links = self._evidence.links(self._peers.get(peer, peer))
+            self._third_links[peer] = [link for link in links if self._name not in (link.sender, link.receiver)]
+        for link in self._third_links[peer]:
+            if link.connections.ended_within(place.time_ns - _SAME_MOMENT_NS, place.time_ns + _SAME_MOMENT_NS):
+                return True
+        return self._peer_refused(peer, place)
 
     def _is_behind_proxy(self, since: Place, gap: SilentPeriod) -> bool:
         """Whether connections to the server were accepted and closed at once, as by a proxy whose backend is down."""
@@ -388,12 +404,14 @@ class _Server:
     def _has_open_connection(self, place: Place, gap: SilentPeriod) -> bool:
         """Whether a Raft connection that the server had just used stayed open when the others ended."""
         recent_ns = place.time_ns - self._timing.following_ns
-        return any(
-            connection.end is None and recent_ns <= connection.sent.last_ns <= (gap.until or place).time_ns - 1
-            for link in self._evidence.links(self._name)
-            if link.sender == self._name
-            for connection in link.connections.open
-        )
+        sent_ns = self._open_sent_ns
+        return bisect_left(sent_ns, recent_ns) < bisect_left(sent_ns, (gap.until or place).time_ns)
+
+    @cached_property
+    def _open_sent_ns(self) -> list[int]:
+        """When the server last sent on each of its open Raft connections, in ascending order."""
+        own = (link.connections for link in self._evidence.links(self._name) if link.sender == self._name)
+        return sorted(connection.sent.last_ns for group in own for connection in group.open if connection.end is None)
 
     def _is_watched(self, begun: Place, gap: SilentPeriod) -> bool:
         """Whether the capture shows or would show a restart. A restarted server may contact no captured host."""

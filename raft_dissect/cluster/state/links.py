@@ -342,6 +342,8 @@ def _silent_links(facts: ClusterFacts, evidence: Evidence) -> Iterator[LinkFault
         if leader is None or interval.ended_by != "elected" or interval.cause == "transfer" or not evidence.sees_tcp:
             continue
         name = leader.leader
+        if not evidence.at_port(name, "served").first_from(interval.first.time_ns):
+            continue
         gap = evidence.raft_from(name).gap_at(interval.first.time_ns)
         if gap is None or gap.until is None or gap.until <= interval.last:
             continue

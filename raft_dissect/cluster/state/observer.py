@@ -165,6 +165,10 @@ class Observers:
 
     def _with_observer(self, episode: Episode) -> Episode:
         evidence, name = self._evidence, episode.server
+        cause, remaining = verdict(episode.attempts)
+        is_decided = cause is not None or "observer_at_fault" not in remaining or episode.evidence == "isolated"
+        if is_decided and not self._rebound:
+            return episode
         rebound = (found for found in self._rebound if episode.overlaps(found.first, found.last))
         misaddressed = {server for found in rebound for server in found.servers}
         if name in misaddressed and episode.evidence != "isolated":
@@ -176,8 +180,7 @@ class Observers:
         observers |= {outage.sender for outage in failing}
         if misaddressed and misaddressed >= (observers or senders):
             return episode._replace(attempts=episode.attempts - {"observer answered"} | {"observer rebound"})
-        cause, remaining = verdict(episode.attempts)
-        if cause is not None or "observer_at_fault" not in remaining or episode.evidence == "isolated":
+        if is_decided:
             return episode
         return self._tested(episode, observers, failing) if observers else episode.observing("observer answered")
 

@@ -105,6 +105,8 @@ def shortages(facts: ClusterFacts) -> Iterator[Shortage]:
         active = [*active, absence] if begins else [other for other in active if other is not absence]
         roles = _roles(facts, place)
         members = by_roles[roles] = by_roles.get(roles) or quorum(facts, place)
+        if current is None and len(active) <= min(len(members.voters) - members.needed, 1):
+            continue  # too few to be a shortage, whichever servers they are
         members = members._replace(missing=tuple({a.server: a for a in active if a.server in members.voters}.values()))
         is_short = members.lacking if members.all_vote else len(members.missing) > 1
         if is_short and current is None:

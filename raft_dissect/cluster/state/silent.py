@@ -184,8 +184,9 @@ class _Server:
         gaps = [gap[:2] for gap in facts.leaderless] + [gap[:2] for gap in facts.leader_unknown]
         for first in (first for first, last in gaps if last.time_ns - first.time_ns >= pause_ns):
             leader = facts.leader_at(first)
-            gap = self._raft.gap_at(first.time_ns) if leader is not None and leader.leader == self._name else None
-            if gap is None or self._closed_a_connection(first):
+            if leader is None or leader.leader != self._name or self._closed_a_connection(first):
+                continue
+            if (gap := self._raft.gap_at(first.time_ns)) is None:
                 continue
             idle = self._working.gap_at(first.time_ns + self._timing.new_request_ns)
             asked = self._unanswered(evidence.raft_to(self._name), gap)
@@ -212,9 +213,8 @@ class _Server:
         """Whether the server closed a Raft connection right after its last message, which a hung process cannot do."""
         return any(
             end.by_client == (link.sender == self._name)
-            and 0 <= end.place.time_ns - last.time_ns <= self._timing.hung_ns
             for link in self._evidence.links(self._name)
-            for end in link.connections.ended(last.time_ns, last.time_ns + self._timing.hung_ns)
+            for end in link.connections.ended_within(last.time_ns, last.time_ns + self._timing.hung_ns)
         )
 
     def _was_replaced(self, last: Place, idle: SilentPeriod | None) -> bool:
@@ -274,7 +274,7 @@ class _Server:
 
         Each lookup reads every link of the server, so short gaps are skipped several at a time.
         """
-        while gap := next(self._raft.gaps(time_ns, self._end.time_ns), None):
+        while gap := self._raft.first_gap(time_ns, self._end.time_ns):
             if self._is_long(gap):
                 yield gap
             if gap.until is None:
