@@ -9,13 +9,14 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.encrypted.backlogs import backlogs
 from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Leadership, LeaderUnknown, ServerFact, Silence
 from raft_dissect.cluster.leadership.timeouts import DQLITE, from_heartbeat
-from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, RaftLink, topology
+from raft_dissect.cluster.network.evidence import Evidence, RaftLink, topology
 from raft_dissect.cluster.servers.directory import Directory
 from raft_dissect.cluster.state.conclusions import concluded
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import with_estimated_writes
 from raft_dissect.cluster.timing import Timing, timing
 from raft_dissect.observed.activity import PAUSE_NS
+from raft_dissect.observed.life_signs import LifeSigns
 from raft_dissect.tls.estimates.estimates import heartbeat, leaders
 from raft_dissect.util.addresses import split
 from raft_dissect.values import Endpoint, Place

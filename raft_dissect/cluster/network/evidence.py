@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.observed.activity import PAUSE_NS
-from raft_dissect.observed.life_signs import LifeSigns, SilentPeriod
+from raft_dissect.observed.life_signs import LifeSigns
 from raft_dissect.util.addresses import is_literal, split
 from raft_dissect.util.percentiles import Histogram
 from raft_dissect.values import Endpoint, Place
@@ -28,8 +28,6 @@ if TYPE_CHECKING:
     from raft_dissect.util.percentiles import Spread
     from raft_dissect.values import ProcessEvent
     from raft_dissect.values.members import MemberList
-
-__all__ = ["Evidence", "LifeSigns", "RaftLink", "SilentPeriod", "Topology", "topology"]
 
 
 class RaftLink(NamedTuple):

@@ -31,8 +31,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import AbsenceKind, Cause, ClusterFacts, Rebinding, ServerName
-    from raft_dissect.cluster.network.evidence import Evidence, SilentPeriod
+    from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.links import Outage
+    from raft_dissect.observed.life_signs import SilentPeriod
 
 _KINDS: dict[Cause, AbsenceKind] = {
     "process_down": "down",

@@ -16,7 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
-    from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, RaftLink, SilentPeriod
+    from raft_dissect.cluster.network.evidence import Evidence, RaftLink
+    from raft_dissect.observed.life_signs import LifeSigns, SilentPeriod
     from raft_dissect.values import Place
 
 _REFUSED = attempts("port refused")

@@ -25,8 +25,9 @@ if TYPE_CHECKING:
         Unreached,
         UnreachedKind,
     )
-    from raft_dissect.cluster.network.evidence import Evidence, LifeSigns
+    from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.timing import Timing
+    from raft_dissect.observed.life_signs import LifeSigns
     from raft_dissect.observed.observations import Loss
     from raft_dissect.values import Place
 

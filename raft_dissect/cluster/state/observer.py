@@ -22,9 +22,10 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, Rebinding, ServerName
-    from raft_dissect.cluster.network.evidence import Evidence, LifeSigns
+    from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.causes import Episode
     from raft_dissect.cluster.state.links import Outage
+    from raft_dissect.observed.life_signs import LifeSigns
 
     _Signs = Sequence[tuple[ServerName, LifeSigns]]
 

@@ -6,18 +6,19 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.network.evidence import SilentPeriod
 from raft_dissect.cluster.state.campaigns import campaigning
 from raft_dissect.cluster.state.causes import Episode, attempts
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.timing import SLOWEST, timing
+from raft_dissect.observed.life_signs import SilentPeriod
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName
-    from raft_dissect.cluster.network.evidence import Evidence, LifeSigns
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.observed.life_signs import LifeSigns
 
 _ASKS_FOR_VOTES = attempts("raft answered", "link unanswered", "observer answered")
 """A server that sends requests of its own instead of responses is not receiving the heartbeats."""
