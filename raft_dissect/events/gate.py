@@ -154,14 +154,8 @@ class Gate:
         self.root_causes = [cause._replace(cluster=cluster) for cause in diagnose_cluster(facts, evidence)]
         found = [finding for finding in flattened(self.root_causes) if not KINDS[finding.kind].of_capture]
         unsure = [] if is_last else [finding for finding in found if _may_resume(finding, facts, now)]
-        withdrawn = []
-        for key, emitted in list(self._findings.items()):
-            versions = [finding for finding in found if _key(finding) == key and not _precedes(finding, emitted)]
-            ends = {finding.ended: finding for finding in versions if finding.ended is not None}
-            if not versions:
-                withdrawn.append(key)
-            elif all(finding.ended and finding not in unsure for finding in versions):
-                yield self._end(key, ends[max(ends)], max(ends))
+        withdrawn = [key for key in self._findings if not self._versions(key, found)]
+        yield from self._ends(found, unsure)
         roots = [finding for finding in found if finding.caused_by is None and finding.severity != "note"]
         new = sorted((root for root in roots if self._is_new(root, facts)), key=lambda root: root.evidence[:1])
         self._held = {key: self._held.get(key, now.time_ns) for key in (*map(_key, new), *withdrawn)}
@@ -174,6 +168,18 @@ class Gate:
             successors = [root for root in (*new, *filter(is_ongoing, roots)) if root not in held]
             for key in withdrawn:
                 yield from self._withdraw(key, successors, held, facts, is_certain=waited[key] >= facts.timing.hung_ns)
+
+    def _versions(self, key: _Key, found: Sequence[Finding]) -> list[Finding]:
+        """Return the current findings that continue an emitted one."""
+        return [finding for finding in found if _key(finding) == key and not _precedes(finding, self._findings[key])]
+
+    def _ends(self, found: Sequence[Finding], unsure: Collection[Finding]) -> Iterator[ClusterEvent]:
+        """End the emitted findings whose versions have all ended for certain."""
+        for key in list(self._findings):
+            versions = self._versions(key, found)
+            ends = {finding.ended: finding for finding in versions if finding.ended is not None}
+            if ends and all(finding.ended and finding not in unsure for finding in versions):
+                yield self._end(key, ends[max(ends)], max(ends))
 
     def _is_new(self, finding: Finding, facts: ClusterFacts) -> bool:
         """Whether a finding has not been emitted yet. The end of one that has been can still shift a little."""
