@@ -265,6 +265,8 @@ def _outside(absence: Absence, others: Iterable[Absence]) -> Iterator[Absence]:
         if begun is None or other.begun.time_ns > _until_ns(absence):
             break
         if _until_ns(other) < begun.time_ns:
+            # No request arrives until TCP retransmits, so that silence says nothing about the process.
+            begun = max(begun, other.reached or begun) if absence.kind == "hung" else begun
             continue
         if other.begun.time_ns - begun.time_ns >= thresholds.RETRY_NS and absence.kind != "unresponsive":
             yield absence._replace(begun=begun, ended=other.begun)

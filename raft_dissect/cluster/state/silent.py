@@ -69,7 +69,7 @@ class _Server:
         if self._stalled(begun, until):
             episode = episode.observing("observer answered")  # a handshake's response needs no second connection
         # A server that loads its log ignores requests that were delivered.
-        is_starting = self._is_starting(asked or shown, until)
+        is_starting = self._is_starting(asked or shown, until) or self._keeps_exiting(begun, until)
         if evidence.sees_tcp and self._raft.within(first_ns, min(until.time_ns - thresholds.TOGETHER_NS, soon_ns)):
             is_busy = is_starting or self._resumes_leading(begun)
             return episode.observing("raft answered") if is_busy else episode.observing(*_ASKS_FOR_VOTES)
@@ -100,6 +100,15 @@ class _Server:
         # A plaintext message proves that start-up had finished. An encrypted record may be only the handshake.
         return started is not None and (self._facts.estimated or not self._raft.within(started.time_ns, begun.time_ns))
 
+    def _keeps_exiting(self, begun: Place, until: Place) -> bool:
+        """Whether the server closed a Raft connection soon after a request, without having been seen at work."""
+        evidence, first_ns = self._evidence, begun.time_ns
+        last_ns = min(until.time_ns, first_ns + thresholds.RETRY_NS)
+        if self._raft.within(first_ns - self._timing.following_ns, last_ns - 1):
+            return False
+        inbound = (link.connections for link in evidence.links(self._name) if link.receiver == self._name)
+        return any(not end.by_client for group in inbound for end in group.ended_within(first_ns, last_ns))
+
     def _receives(self, begun: Place, ended: Place | None) -> bool:
         """Whether no network fault can explain the silence. A request seen only in a system call may have been lost."""
         evidence = self._evidence
@@ -121,7 +130,7 @@ class _Server:
 
         That looks like a hang until the server leaves a handshake unanswered, or its connection proves to be idle.
         """
-        if self._was_disconnected(until) and not self._stalled(begun, until):
+        if (self._was_disconnected(until) or self._has_lost_segment(begun)) and not self._stalled(begun, until):
             return True
         first = self._evidence.raft_to(self._name).first_from(self._evidence.since_ns)
         if first is None or self._raft.last_until(begun.time_ns) is not None:
@@ -130,6 +139,14 @@ class _Server:
             return True  # it served clients without responding to requests
         is_long = until.time_ns - first.time_ns >= thresholds.BACKOFF_NS
         return not (self._stalled(begun, until) or is_long or self._has_idle_connection())
+
+    def _has_lost_segment(self, begun: Place) -> bool:
+        """Whether the silence began with a hole in the server's own stream, behind which its messages are waiting."""
+        evidence, name = self._evidence, self._name
+        last_sent = self._raft.last_until(begun.time_ns) or begun
+        peers = (link.receiver for link in evidence.links(name) if link.sender == name)
+        period = last_sent.time_ns, begun.time_ns + self._timing.following_ns
+        return any(evidence.at_port(peer, "selective", name).within(*period) for peer in peers)
 
     def _was_disconnected(self, until: Place) -> bool:
         """Whether the capturing server's link was recently down, so that no host's packets were captured for long."""
