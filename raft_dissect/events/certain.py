@@ -155,6 +155,7 @@ def _elections(facts: ClusterFacts, horizon: Horizon, emitted: EmittedFacts) -> 
 
 def _leaders(facts: ClusterFacts, horizon: Horizon, endings: Endings, emitted: EmittedFacts) -> Iterator[CertainEvent]:
     newest = max([leadership.term for leadership in facts.leaders], default=0)
+    silence_ns = max(_SILENCE_NS, 2 * facts.timing.heartbeat_ns)
     for leadership in emitted.pending("leader", facts.leaders):
         if leadership.term not in endings and _is_stale(leadership, facts):
             continue
@@ -171,7 +172,7 @@ def _leaders(facts: ClusterFacts, horizon: Horizon, endings: Endings, emitted: E
             del reported[first]
             ended = None
             yield CertainEvent("leader_returned", leadership.last, leadership, (*key, leadership.last))
-        is_silent = leadership.ended_by != "capture_end" and horizon.silence(leadership.last) >= _SILENCE_NS
+        is_silent = leadership.ended_by != "capture_end" and horizon.silence(leadership.last) >= silence_ns
         is_silent = is_silent and not _is_out_of_sight(leadership, facts)
         if is_final or (is_silent and ended is None):
             reported[first] = EndedLeadership(leadership.leader, leadership.last, is_final)

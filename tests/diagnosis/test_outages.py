@@ -161,3 +161,10 @@ def restarted(path, *kills, until):
 def test_a_voter_that_has_just_stopped_or_restarted_twice_is_not_healthy(tmp_path, kills, until, state):
     file = restarted(tmp_path / "restarts.pcap", *kills, until=until)
     assert json.loads(run("health", "--json", file).out)["state"] == state
+
+
+def test_a_leader_with_slow_timers_does_not_go_silent_whenever_a_follower_exits():
+    """One server leads throughout, with a heartbeat every 3 s. The first heartbeats only measure that interval."""
+    events = run("events", "--json", str(next(TEST_DATA.glob("drills/15209-*/at1.wire.late.pcap.xz")))).records
+    measured_ns = events[0]["time_ns"] + 10_000_000_000
+    assert not [event for event in events if event["event"] == "leader_ended" and event["time_ns"] > measured_ns]

@@ -14,7 +14,7 @@ from raft_dissect.cluster.servers.directory import Directory
 from raft_dissect.cluster.state.conclusions import concluded
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import with_estimated_writes
-from raft_dissect.cluster.timing import Timing, timing
+from raft_dissect.cluster.timing import SLOWEST, Timing, timing
 from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.observed.life_signs import LifeSigns
 from raft_dissect.tls.estimates.estimates import heartbeat, leaders
@@ -192,7 +192,7 @@ class EncryptedAnalysis:
         if gap.begins or gap.ended_by == "capture_end":
             return False
         if gap.ended_by == "elected":
-            return True
+            return not _may_be_handover(gap, leaderships, evidence)
         leader = next(found.leader for found in leaderships if found.first == gap.last)
         inside = gap.first.time_ns + self._timing.pause_ns, gap.last.time_ns - thresholds.IN_FLIGHT_NS
         followers = sum(link.sender == leader for link in self._links)
@@ -213,6 +213,16 @@ class EncryptedAnalysis:
                         seconds = ((gap.until or run.last).time_ns - since_ns) / 1e9
                         shown = Place(since_ns, (gap.since or run.first).frame, run.first.file)
                         yield Silence(follower, link.sender, 0, seconds, shown, gap.until)
+
+
+def _may_be_handover(gap: Leaderless, leaderships: Sequence[Leadership], evidence: Evidence) -> bool:
+    """Whether a leader closed its connections as its successor began, after a pause that slow timers explain."""
+    is_slow = evidence.timing.pause_ns > timing(DQLITE).pause_ns
+    if not is_slow or gap.last.time_ns - gap.first.time_ns > timing(SLOWEST).pause_ns:
+        return False
+    former = next(found.leader for found in leaderships if found.last == gap.first)
+    moment = gap.last.time_ns - thresholds.TOGETHER_NS, gap.last.time_ns + thresholds.TOGETHER_NS
+    return any(link.connections.ended_within(*moment) for link in evidence.links(former) if link.sender == former)
 
 
 def _directory(hosts: set[str], ports: set[int], links: Sequence[EncryptedLink]) -> Directory:
