@@ -130,8 +130,7 @@ class _Address:
         if not own or self._has_exited(first_ns):
             return None
         greeted = evidence.opened_from(self._host, "greeted").first_from(first_ns + thresholds.TOGETHER_NS)
-        following = evidence.raft_from(name).sustained_from(first_ns, thresholds.BLOCKED_NS)
-        back = min(filter(None, (greeted, following)), default=None)
+        back = min(filter(None, (greeted, self._working_from(first_ns))), default=None)
         period = first_ns - thresholds.IN_FLIGHT_NS, (back or evidence.end).time_ns
         is_announced = any(claim.is_unsolicited and claim.mac == receiving.mac for claim in self._claims)
         # The other host resets each handshake, which the server itself sees as a timeout.
