@@ -159,8 +159,8 @@ def _writes_succeed(facts: ClusterFacts, lasting: Sequence[Finding], *, has_quor
 
     `lasting` are the ongoing root causes. `has_quorum` is whether a leader has a quorum; None if that is unknown.
     """
-    if has_quorum is False:
-        return False
+    if has_quorum is False:  # a client waits for an election that takes only a moment
+        return None if any(not gap.begins and gap.seconds < 1 for gap in facts.leaderless[-1:]) else False
     parts: list[Finding | Effect] = [*lasting, *(effect for finding in lasting for effect in finding.effects)]
     fails = any(KINDS[part.kind].subject == "writes" and not part.ended and part.severity != "note" for part in parts)
     write, end = facts.last_write, facts.end
