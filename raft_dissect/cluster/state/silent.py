@@ -69,7 +69,7 @@ class _Server:
         if self._stalled(begun, until):
             episode = episode.observing("observer answered")  # a handshake's response needs no second connection
         # A server that loads its log ignores requests that were delivered.
-        is_starting = self._is_starting(asked or shown, until) or self._keeps_exiting(begun, until)
+        is_starting = self._is_starting(asked or shown, until) or self._may_have_exited(begun, until)
         if evidence.sees_tcp and self._raft.within(first_ns, min(until.time_ns - thresholds.TOGETHER_NS, soon_ns)):
             is_busy = is_starting or self._resumes_leading(begun)
             return episode.observing("raft answered") if is_busy else episode.observing(*_ASKS_FOR_VOTES)
@@ -100,14 +100,12 @@ class _Server:
         # A plaintext message proves that start-up had finished. An encrypted record may be only the handshake.
         return started is not None and (self._facts.estimated or not self._raft.within(started.time_ns, begun.time_ns))
 
-    def _keeps_exiting(self, begun: Place, until: Place) -> bool:
-        """Whether the server closed a Raft connection soon after a request, without having been seen at work."""
-        evidence, first_ns = self._evidence, begun.time_ns
-        last_ns = min(until.time_ns, first_ns + thresholds.RETRY_NS)
-        if self._raft.within(first_ns - self._timing.following_ns, last_ns - 1):
-            return False
-        inbound = (link.connections for link in evidence.links(self._name) if link.receiver == self._name)
-        return any(not end.by_client for group in inbound for end in group.ended_within(first_ns, last_ns))
+    def _may_have_exited(self, begun: Place, until: Place) -> bool:
+        """Whether the server closed a Raft connection early in a silence, which a hung process cannot do."""
+        awake_ns = until.time_ns - thresholds.TOGETHER_NS * (until != self._end)
+        last_ns = min(awake_ns, begun.time_ns + thresholds.RETRY_NS)
+        inbound = (link.connections for link in self._evidence.links(self._name) if link.receiver == self._name)
+        return any(not end.by_client for group in inbound for end in group.ended_within(begun.time_ns, last_ns))
 
     def _receives(self, begun: Place, ended: Place | None) -> bool:
         """Whether no network fault can explain the silence. A request seen only in a system call may have been lost."""
