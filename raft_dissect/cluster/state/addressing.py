@@ -74,6 +74,7 @@ class _Address:
             return None
         evidence, last = self._evidence, changes[-1].place
         is_flapping = len(_changes([claim for claim in self._claims if claim.is_unsolicited])) >= _MIN_CHANGES
+        is_flapping |= _is_taken_back(self._claims)
         suspect = [change.place for change in changes if is_flapping or self._was_working(change.place)]
         back = self._working_from(last.time_ns)
         if is_flapping and any(failure.last >= self._claims[0].place for failure in self._failures):
@@ -141,13 +142,14 @@ class _Address:
         was_heard = evidence.raft_from(name).within(first_ns, own[0].place.time_ns) is not None
         is_brief = back is not None and back.time_ns - first_ns < thresholds.BLOCKED_NS
         is_suspect = not was_heard and any(failure.last.time_ns >= first_ns for failure in own)
-        if is_brief or not (is_proven or is_suspect):
+        # A refusal from the other MAC address says nothing about the server, however soon that is reached again.
+        if (is_brief and own[0].kind != "refused") or not (is_proven or is_suspect):
             return None
         # Each peer has its own neighbour table, so the conflict lasts until the server reaches all of them.
         is_over = all(lost.last.time_ns <= period[1] + thresholds.RETRY_NS for lost in timeouts)
         is_over &= not is_proven or evidence.end.time_ns - period[1] > thresholds.NEIGHBOUR_NS
         return self._period(own[0].place, back if is_over else None)._replace(
-            basis="two_macs", is_proven=is_proven, macs=(sending.mac, receiving.mac)
+            basis="two_macs", is_proven=is_proven and not is_brief, macs=(sending.mac, receiving.mac)
         )
 
     def _peer_mac(self) -> Rebinding | None:
@@ -213,8 +215,11 @@ class _Address:
         before_ns = period.first.time_ns - thresholds.TOGETHER_NS
         was_used = [evidence.packets_from(host).last_until(before_ns) is not None for host in (self._host, new)]
         is_current = latest.last.time_ns >= evidence.end.time_ns - thresholds.RECENT_NS
+        announced = (claim.place.time_ns for claim in evidence.claims(new)[:1] if claim.is_unsolicited)
+        is_prompt = any(abs(time_ns - period.first.time_ns) <= evidence.timing.following_ns for time_ns in announced)
+        is_replaced = was_used == [True, False] and (latest.alive or is_prompt)
         return period._replace(
-            is_proven=is_current and (latest.kind == "unresolved" or (latest.alive and was_used == [True, False])),
+            is_proven=is_current and (latest.kind == "unresolved" or is_replaced),
             lost=latest,
             claims=(max((*evidence.claims(new), *evidence.source_claims(new))).place,),
         )
@@ -325,6 +330,12 @@ def _subnet(host: str) -> str:
 
 def _changes(claims: Sequence[Claim]) -> list[Claim]:
     return [claim for before, claim in pairwise(claims) if claim.mac != before.mac]
+
+
+def _is_taken_back(claims: Sequence[Claim]) -> bool:
+    """Whether the first MAC address announced itself again after another one had."""
+    announced = [change.mac for change in _changes(claims) if change.is_unsolicited]
+    return announced[:1] != [claims[0].mac] and claims[0].mac in announced
 
 
 def with_sought_members(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
