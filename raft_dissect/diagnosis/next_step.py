@@ -129,7 +129,8 @@ def _faults(
         if kind.headline:
             yield Step(kind.headline, finding.action)
         elif covered.isdisjoint(finding.servers):
-            remedy = None if kind.may_be_stranger else kind.remedy
+            is_either_end = finding.kind == "retransmissions" and len(finding.servers) == 2
+            remedy = None if kind.may_be_stranger or is_either_end else kind.remedy
             yield _with_reason(finding) if remedy is None else _about(finding.servers[0], remedy)
             covered.update(finding.servers[:1])
 

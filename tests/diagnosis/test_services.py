@@ -53,6 +53,12 @@ def test_a_few_seconds_on_lossy_links_are_not_healthy():
     assert "packet loss" in record["next_step"]
 
 
+def test_loss_that_is_proven_on_one_link_blames_neither_end():
+    record = health(SERVICES / "lossy-links.proven.pcapng.xz")
+    assert record["state"] == "degraded"
+    assert "both hosts and the path between them" in record["next_step"]
+
+
 def test_a_healthy_cluster_mentions_its_slow_network(monkeypatch):
     monkeypatch.setattr("raft_dissect.cluster.state.writes._losses", lambda _: None)
     line = run("health", str(SERVICES / "lossy-links.pcapng.xz")).out
