@@ -255,6 +255,11 @@ class Observers:
         """
         first_ns, last_ns = tested
         period = first_ns - thresholds.RETRY_NS, last_ns
+        if not self._evidence.sees_tcp:
+            # System calls do not show a contested address, which lets each peer through for a moment now and then.
+            earlier = self._failing(observer, peer, (first_ns - thresholds.NEIGHBOUR_NS, first_ns))
+            if earlier and not signs.sustained_from(first_ns, thresholds.RETRY_NS):
+                return False
         outages = self._failing(peer, observer, period)
         # For Raft, only the direction of the responses matters. A failed system call does not show which one failed.
         if "raft unanswered" not in episode.attempts or not self._evidence.sees_tcp:
