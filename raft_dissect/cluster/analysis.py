@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.facts import ClusterFacts, LeaderUnknown, Rejection
+from raft_dissect.cluster.facts import ClusterFacts, LeaderUnknown, Rejection, Unreached
 from raft_dissect.cluster.leadership.elections import Elections
 from raft_dissect.cluster.leadership.leaderless import LeaderlessTimes
 from raft_dissect.cluster.leadership.leaders import Leaders
@@ -267,8 +267,10 @@ class Analysis:
             return None
         end, directory = Place(end_ns, 0), self.servers.directory
         awaited_ns = None if since_ns is None else since_ns - _AWAITED_NS
+        tried = partial(directory.tried, self.paths.observations)
+        unreached = directory.dated(self.reach.facts(tried))
         leader_terms = self.leaders.leader_terms(since_ns)
-        if leader_terms and self._may_be_retransmitted(leader_terms[0], end_ns):
+        if leader_terms and self._may_be_retransmitted(leader_terms[0], unreached, end_ns):
             del leader_terms[0]
         unseen = self.leaders.unseen(self.replication.unrequested(since_ns))
         leaderships = self.leaders.leaderships(leader_terms, unseen, end, since_ns)
@@ -276,8 +278,6 @@ class Analysis:
         elections = self.elections.elections(end, self.paths, since_ns)
         traffic = self.flows.traffic(counted=True) if counted else ()
         progresses = self.replication.progresses()
-        tried = partial(directory.tried, self.paths.observations)
-        unreached = directory.dated(self.reach.facts(tried))
         unproven = [failure for failure in unreached if failure.kind in _NO_ANSWER] if self.paths.are_one_way else []
         unread = [*self.unread.facts(end_ns)]
         facts = ClusterFacts(
@@ -328,18 +328,23 @@ class Analysis:
             facts = with_writes(facts, evidence, progresses)
         return concluded(facts, evidence, [gap for gap, _ in gaps], since_ns)
 
-    def _may_be_retransmitted(self, leader_term: LeaderTerm, end_ns: int) -> bool:
+    def _may_be_retransmitted(self, leader_term: LeaderTerm, unreached: Sequence[Unreached], end_ns: int) -> bool:
         """Whether a leadership may have ended before the capture: it shows as one unanswered packet per follower.
 
-        TCP retransmits old requests for minutes. A leader would send further messages, and would not campaign.
+        TCP retransmits old requests for minutes. A leader would send further messages, and would not campaign. On a
+        failing link, a response may be just as old as the request.
         """
-        if self.leaders.from_start or end_ns - leader_term.last_ns < thresholds.JUST_NOW_NS:
+        if self.leaders.from_start:
             return False
         leader = leader_term.leader
         if self.leaders.current(leader) is leader_term and leader.resolved.last_seen != leader_term.last:
             return False
         own = [progress for progress in self.replication.progresses() if progress.term == leader_term.term]
-        return bool(own) and all(not progress.answered and progress.first_ns == progress.last_ns for progress in own)
+        if not own or any(progress.first_ns != progress.last_ns for progress in own):
+            return False
+        failing = {frozenset(lost[:2]) for lost in unreached if lost.kind != "refused" and not lost.ended}
+        answered = [frozenset((leader.resolved.name, each.follower.resolved.name)) for each in own if each.answered]
+        return failing.issuperset(answered) if answered else end_ns - leader_term.last_ns >= thresholds.JUST_NOW_NS
 
     def _visibility(self, facts: ClusterFacts, timeout: ElectionTimeout, unread: Sequence[Unread]) -> Visibility:
         return Visibility(

@@ -201,10 +201,9 @@ def _is_stale(leadership: Leadership, facts: ClusterFacts) -> bool:
     soon = Place(leadership.last.time_ns + _SILENCE_NS, 0)
     is_outdated = any(change.new > leadership.term and change.place <= soon for change in facts.term_changes)
     is_outdated |= any(other.term > leadership.term and other.first <= soon for other in facts.leaders)
-    # On a failing link, the response may be just as old as the request.
-    failing = {frozenset(lost[:2]) for lost in facts.unreached if lost.kind != "refused" and not lost.ended}
-    followers = {change.server for change in facts.term_changes if change.new == leadership.term} - {leadership.leader}
-    is_answered = any(frozenset((name, leadership.leader)) not in failing for name in followers)
+    is_answered = any(
+        change.new == leadership.term and change.server != leadership.leader for change in facts.term_changes
+    )
     return is_outdated or not is_answered
 
 

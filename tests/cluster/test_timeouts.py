@@ -74,3 +74,11 @@ def test_heartbeat_interval_alone_gives_a_default_or_the_ratio_of_dqlite(heartbe
 def test_a_latency_setting_of_300_ms_is_not_taken_for_the_default() -> None:
     """Heartbeats are then sent every 1.5 x 0.3 s, and the election timeout is 15 x 0.3 s."""
     assert from_heartbeat(0.45).seconds == pytest.approx(4.5)
+
+
+def test_old_retransmissions_show_neither_a_leader_nor_its_timeout() -> None:
+    """A heartbeat, a response and a vote request cross a broken link at once. The timeout is 0.3 s."""
+    (capture,) = (TEST_DATA / "drills").glob("19024-*/at6.*")
+    (facts,) = analyze(capture).clusters
+    assert facts.leaders == ()
+    assert facts.election_timeout_bounds == (0, None)

@@ -81,6 +81,7 @@ def election_timeout(pace: Pace | None, waits: Sequence[float] = (), *, is_dqlit
     selects the default to use when the evidence fits both dqlite and C-Raft.
     """
     pace = pace or Pace(0.0, None)
+    waits = waits[bisect_left(waits, _FEWEST_HEARTBEATS * _STEPS[0]) :]  # a queue releases old messages in one burst
     at_least = _FEWEST_HEARTBEATS * pace.at_least
     at_most = None if pace.at_most is None else MAX_HEARTBEATS * pace.at_most
     candidates = _candidates(pace, is_dqlite)
