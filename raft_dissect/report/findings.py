@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
+from raft_dissect.diagnosis.words import capital
+from raft_dissect.util.references import joined, template_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -21,10 +23,13 @@ def findings_and_notes(report: Report) -> tuple[list[Finding], list[Finding]]:
 
 
 def without_findings(conditions: Sequence[Condition]) -> str:
-    """Return the sentence that replaces an empty list of findings."""
-    if any(condition.state == "unknown" for condition in conditions):
-        return "No problems found, but the capture does not show that the cluster is healthy."
-    return "No problems found in the capture."
+    """Return the text that replaces an empty list of findings. It may contain references to servers."""
+    unknown = next((condition for condition in conditions if condition.state == "unknown"), None)
+    if unknown is None:
+        return "No problems found in the capture."
+    reason = None if unknown.has_doubts else unknown.reason  # the status line has the doubts
+    sentences = (f"{capital(template_of(text))}." for text in (reason, unknown.next_step) if text)
+    return joined(" ", ("No problems found, but the capture does not show that the cluster is healthy.", *sentences))
 
 
 def is_open(finding: Finding) -> bool:

@@ -44,7 +44,7 @@ from tests.support.build.facts import (
     milliseconds,
 )
 from tests.support.drive.command import SHOWN, run, run_on_terminal
-from tests.support.paths import PCAPS, SITUATIONS
+from tests.support.paths import PCAPS, SITUATIONS, TEST_DATA
 
 
 def text(
@@ -95,7 +95,19 @@ def test_a_report_without_findings_says_so_in_one_line() -> None:
 def test_a_report_without_findings_is_no_all_clear_if_the_leader_is_unknown() -> None:
     status, _, verdict = text()[:3]
     assert status.startswith("Leader unknown")
-    assert verdict == "No problems found, but the capture does not show that the cluster is healthy."
+    assert verdict.startswith("No problems found, but the capture does not show that the cluster is healthy.")
+
+
+def test_a_report_without_findings_gives_the_reason_and_the_step_of_health() -> None:
+    """LXD member node3 was removed by force, and keeps running."""
+    shown = " ".join(run("report", str(TEST_DATA / "services" / "removed-member.pcapng.xz")).out.split())
+    assert "Server node3 requests votes and gets no heartbeats" in shown
+    assert "whether server node3 is still a member." in shown
+
+
+def test_servers_in_an_unknown_state_are_not_counted_as_down() -> None:
+    (capture,) = (TEST_DATA / "drills").glob("19024-*/at6.*")
+    assert "0/2 servers up, 2 unknown;" in " ".join(run("report", str(capture)).out.split())
 
 
 def test_the_first_line_has_the_leader_and_the_fault_tolerance() -> None:

@@ -198,9 +198,8 @@ class _Page:
         capture, context = self._report.capture, self._context
         titles = [cluster.title for cluster in self._clusters] or [""]
         items = [finding_item(finding, titles[finding.cluster], context) for finding in findings]
-        content = [
-            element("ol", *items, class_="findings") if items else element("p", without_findings(self._conditions))
-        ]
+        verdict = context.named(without_findings(self._conditions))
+        content = [element("ol", *items, class_="findings") if items else element("p", *with_code(verdict))]
         if command := explain_command(findings):
             content.append(element("p", *with_code(f"Troubleshooting: `{command}`")))
         remarks = [context.named(note.text) for note in notes]

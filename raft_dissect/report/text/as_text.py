@@ -64,7 +64,7 @@ def report_text(
         yield from _findings(findings, page, len(report.all_clusters), None if full else _FIRST_SCREEN)
         yield ""
     elif report.all_clusters:
-        yield from wrapped(without_findings(states), width, "", "  ")
+        yield from wrapped(page.named(without_findings(states)), width, "", "  ")
         yield ""
     first, *others = _capture(report.capture, clock, is_brief=not full and bool(report.all_clusters))
     yield from wrapped(first, width, "")

@@ -75,6 +75,7 @@ def members_up(members: Quorum, *, leads: bool) -> str:
     if members.behind:
         up += f", {len(members.behind)} lagging"
     if not members.shows_all:
+        up += f", {len(members.unseen)} unknown" if members.unseen else ""
         return f"{up}; there may be more outside the capture"
     if members.unseen:
         up += f"; {len(members.unseen)} not visible in the capture"
