@@ -108,7 +108,7 @@ def _unwatched(facts: ClusterFacts, absence: Absence, last: Place) -> Finding:
     name, seconds = server(absence.server), seconds_between(absence.begun, last)
     evidence, _ = _DESCRIBED[absence.kind](facts, absence._replace(ended=last))
     length = f" for at least {duration(seconds)}" if seconds else ""
-    other_view = "give --process the program's name" if absence.evidence == "exited" else "capture on the leader"
+    other_view = "give --process the program's name" if absence.evidence == "exited" else "run `health --probe`"
     return Finding.of(
         severity="warning",
         kind=_KINDS[absence.kind],

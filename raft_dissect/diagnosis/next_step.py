@@ -8,6 +8,7 @@ from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 from raft_dissect.diagnosis.missing import rejection_before
+from raft_dissect.diagnosis.probes import leave_loopback
 from raft_dissect.diagnosis.words import bring_back, server, servers
 
 if TYPE_CHECKING:
@@ -168,6 +169,17 @@ def receiving(view: HostView) -> Step | None:
         f"{server(view.server)} is still receiving a large transfer from {sender}, "
         "probably the leader sending its log or a snapshot",
         f"wait until it is complete, check the bandwidth between them, and run `health` on {sender}",
+    )
+
+
+def refusing_outsiders(view: HostView) -> Step | None:
+    """Describe a server on loopback to which another host tries to connect. It works, but no new member can join."""
+    own, caller = view.facts.own, view.attempts.refused_outsider
+    if view.server is None or own is None or caller is None:
+        return None
+    return Step(
+        f"{server(view.server)} listens only on {own.hosts[0]}, and connections from {caller} are refused",
+        f"if that host is joining, {leave_loopback(own)}",
     )
 
 

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, Leadership, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
+    from raft_dissect.values import Member
     from raft_dissect.values.host import Probe, ProbeOutcome
 
 _UNREACHED: dict[ProbeOutcome, str] = {
@@ -65,8 +66,7 @@ def _addresses(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     is_remote = not all(is_loopback(host) for member in members for host in member.hosts)
     for member in members:
         name, host = names[member.address], split(member.address)[0]
-        # Debian resolves a host's own name to 127.0.1.1, which does no harm unless the server listens only there.
-        is_bound = name == view.server and view.facts.is_bound_to_address and all(map(is_loopback, member.hosts))
+        is_bound = name == view.server and view.is_on_loopback
         if member.resolved == ():
             summary = f"{server(name)} has a name that does not resolve ({host})"
             text = Description(summary, f"the lookup failed on {_origin(view)}")
@@ -74,8 +74,14 @@ def _addresses(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
         elif is_remote and (is_loopback(host) or is_bound) and not is_sending(facts, name):
             summary = f"{server(name)} has the loopback address {member.hosts[0]}"
             text = Description(summary, "members on other hosts cannot connect to it")
-            action = "read `raft-dissect explain addresses`" if is_loopback(host) else f"correct {host} in /etc/hosts"
-            yield _warning("misconfigured", [name], text, Advice(action))
+            yield _warning("misconfigured", [name], text, Advice(leave_loopback(member)))
+
+
+def leave_loopback(member: Member) -> str:
+    """Return the action that gives a member on loopback an address that other hosts can reach."""
+    host = split(member.address)[0]
+    is_explicit = is_loopback(host) or host == "localhost"
+    return "read `raft-dissect explain addresses`" if is_explicit else f"correct {host} in /etc/hosts"
 
 
 def _failed_probes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:

@@ -18,7 +18,7 @@ from raft_dissect.cluster.state.writes import current_slow_stores
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
-from raft_dissect.diagnosis.next_step import capture_at, next_steps, receiving, remarks
+from raft_dissect.diagnosis.next_step import capture_at, next_steps, receiving, refusing_outsiders, remarks
 from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.results.members import MemberState, member_states
@@ -220,7 +220,7 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     if not steps and (unsure := _unsure(facts, found, known, found.leader.leader)) is not None:
         return unsure
     if found.state == "unknown" and found.members.lacking:
-        reason = _why_followers_are_unknown(found.leader.leader, found.members)
+        reason = _why_followers_are_unknown(facts, found.leader.leader, found.members)
         return known._replace(reason=reason, next_step=step)
     was_elected = any(election.candidate == leader and election.term == term for election in facts.elections)
     since = found.leader.first if was_elected or found.leader != facts.leaders[0] else None
@@ -234,7 +234,8 @@ def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, is_healthy: boo
     if not is_healthy:
         return [step.text for step in [unaccounted_members(facts)] if step is not None]
     slow = [finding for finding in findings if (finding.kind, finding.severity) == ("slow_network", "warning")]
-    return [*_slow_followers(facts), *(Step(finding.summary, finding.action).text for finding in slow[:1])]
+    steps = (*(Step(finding.summary, finding.action) for finding in slow[:1]), *map(refusing_outsiders, facts.hosts))
+    return [*_slow_followers(facts), *(step.text for step in steps if step is not None)]
 
 
 def _slow_followers(facts: ClusterFacts) -> list[str]:
@@ -273,7 +274,7 @@ def _unsure(facts: ClusterFacts, found: Health, known: Condition, leader: Server
     if follower is not None:
         subject = f"{server(follower)} follows the leader, {server(leader)}"
     elif found.state == "unknown":
-        reason = _why_followers_are_unknown(leader, found.members)
+        reason = _why_followers_are_unknown(facts, leader, found.members)
         return known._replace(reason=reason, next_step=capture_at(facts, found))
     is_promoting = bool(facts.hosts) and len(found.members.voters) == 1 < len(found.members.others)
     if is_promoting and facts.write_doubt is None and found.state != "unknown":
@@ -396,9 +397,11 @@ def _sight_of_others(view: HostView, found: Condition) -> str:
     return "only the leader sees the other followers"
 
 
-def _why_followers_are_unknown(leader: ServerName, members: Quorum) -> str:
+def _why_followers_are_unknown(facts: ClusterFacts, leader: ServerName, members: Quorum) -> str:
     absent = {leader, *members.unseen, *(absence.server for absence in members.missing)}
     followers = [name for name in members.voters if name not in absent]
+    if facts.vantage == leader and members.is_known and members.unseen:
+        return f"{server(leader)} is leader, but the capture shows no Raft response from {servers(members.unseen)}"
     if not followers:
         return f"{server(leader)} is leader, but no follower is visible"
     visible = "one follower" if len(followers) == 1 else f"{len(followers)} followers"

@@ -536,3 +536,17 @@ def test_a_watch_that_the_time_limit_cuts_short_keeps_faults_but_is_never_health
     unfinished = cut_short(host(1))
     assert (unfinished.state, "--wait" in unfinished.next_step) == ("unknown", True)
     assert cut_short(host(1, free_bytes=0)).state == "degraded"
+
+
+@pytest.mark.parametrize("attempts", [(), range(1000, 9000, 1000)], ids=["alone", "a host tries to join"])
+def test_an_only_member_on_loopback_is_pointed_out_once_another_host_is_refused(capture, attempts):
+    own = Member("node1.test:9001", "voter", 1, resolved=("127.0.1.1",))
+    facts = host(1, ("voter",), members=(own,), own=own, is_bound_to_address=True)
+    done = run("health", capture(facts, numbered(sent_at(*refused(*attempts, by=1, to=2)))))
+    assert done.code == 0
+    assert ("listens only on 127.0.1.1, and connections from 10.0.0.2 are refused" in done.out) == bool(attempts)
+
+
+def test_the_leader_names_the_voter_without_raft_traffic(capture):
+    done = run("health", capture(host(1), FOLLOWING))
+    assert (done.code, "no Raft response from server node3" in done.out) == (12, True)

@@ -4,6 +4,7 @@ from collections import Counter
 from typing import NamedTuple
 
 from raft_dissect.cluster.facts.servers import ServerName
+from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Member, Place
 from raft_dissect.values.host import HostFacts, Probe
@@ -25,6 +26,8 @@ class Attempts(NamedTuple):
     """A host that belongs to no member, and to which a peer fails to connect."""
     is_turned_away: bool = False
     """Whether a voter keeps opening connections to LXD or Incus peers, and none of them lasts."""
+    refused_outsider: str | None = None
+    """If the server listens only on loopback: a host that is no member, and is refused at the same port."""
 
 
 class HostView(NamedTuple):
@@ -66,6 +69,12 @@ class HostView(NamedTuple):
         process = self.facts.process
         is_refused = any(name == self.server and probe.outcome == "refused" for name, probe in self.probes)
         return process is not None and process.is_listening and not (process.other_listeners and is_refused)
+
+    @property
+    def is_on_loopback(self) -> bool:
+        """Whether the local server is bound to a loopback address, such as Debian gives to a host's own name."""
+        own = self.facts.own
+        return own is not None and self.facts.is_bound_to_address and all(map(is_loopback, own.hosts))
 
     @property
     def accepts_connections(self) -> bool:

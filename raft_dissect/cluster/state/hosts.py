@@ -15,7 +15,7 @@ from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.rosters import roster_of
 from raft_dissect.cluster.thresholds import STABLE_NS
-from raft_dissect.util.addresses import canonical, is_literal, split
+from raft_dissect.util.addresses import canonical, is_literal, is_loopback, split
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Place
@@ -89,7 +89,11 @@ def with_hosts(
     end = Place(end_ns, 0)
     unknown = LeaderUnknown(min(found.first for found in current), end, "one_place")
     facts = ClusterFacts((), (), (), leader_unknown=(unknown,), end=end, listed=_listed(members, None))
-    return *clusters, completed(facts)
+    facts = completed(facts)
+    outsider = facts.hosts[0].attempts.refused_outsider  # its attempts look like a cluster in which this host is down
+    return *(
+        None if outsider and not other.confirmed and other.server(outsider) else other for other in clusters
+    ), facts
 
 
 def _listed(members: Sequence[Member], directory: Directory | None) -> tuple[ListedServer, ...]:
@@ -231,17 +235,21 @@ def _attempts(
         return Attempts()
     here, port = {*map(canonical, own.hosts)}, split(own.address)[1]
     peers = _peers(view, listed)
-    tried = [
-        (peers[str(failure.sender)], split(failure.address)[0], failure.kind)
+    failures = [
+        (str(failure.sender), split(failure.address)[0], failure.kind)
         for failure in unreached
-        if failure.sender in peers and failure.kind in _ATTEMPTS and failure.times > 1 and failure.ended is None
+        if failure.kind in _ATTEMPTS and failure.times > 1 and failure.ended is None
         if end_ns - failure.last.time_ns <= _RECENT_NS
         and (failure.kind == "unresolved" or split(failure.address)[1] == port)
     ]
+    tried = [(peers[sender], host, kind) for sender, host, kind in failures if sender in peers]
+    refused = (sender for sender, host, kind in failures if kind == "refused" and host not in (sender, *here, *peers))
+    outsiders = (sender for sender in refused if sender not in peers and not is_loopback(sender))
     return Attempts(
         failing=tuple(dict.fromkeys(name for name, host, kind in tried if host in here and kind != "unresolved")),
         other_host=next((host for _, host, _ in tried if host not in here and host not in peers), None),
         is_turned_away=own.role == "voter" and _is_turned_away(view, here, peers, observations, end_ns),
+        refused_outsider=next(outsiders, None) if view.is_on_loopback else None,
     )
 
 
