@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 from tests.drills.plan import PRODUCTS, SCENARIOS, draw, vary
@@ -28,6 +29,7 @@ def _record(options: argparse.Namespace) -> int:
     except ValueError as error:
         sys.exit(str(error))
     plans = plans if options.plain else list(map(vary, plans))
+    plans = [replace(plan, checks_health=options.health) for plan in plans]
     if not has_incus and not options.product:
         print(f"Incus is not drawn: {missing_for_incus()}", file=sys.stderr)
     if options.list:
@@ -59,6 +61,7 @@ def _parser() -> argparse.ArgumentParser:
     record.add_argument("--jobs", type=int, default=8, metavar="N", help="recordings at a time (default: 8)")
     record.add_argument("--product", choices=PRODUCTS, help="record this product only (default: drawn from the seed)")
     record.add_argument("--plain", action="store_true", help="do not vary the surroundings: IPv4, default timeouts")
+    record.add_argument("--health", action="store_true", help="run the live `health` instead of `live --process`")
     record.add_argument("--list", action="store_true", help="print the names of the recordings and exit")
     faults = record.add_mutually_exclusive_group()
     faults.add_argument(

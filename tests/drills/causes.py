@@ -71,6 +71,16 @@ UNRESPONSIVE = Cause(
 NEED_THE_WIRE = frozenset({"server_hung", "server_gone", "firewall"})
 """Claims about TCP acknowledgements, ARP or ICMP, which `--process` alone does not see."""
 
+FROM_HOSTS = {
+    "not_running": EXITS,
+    "process_stalled": {"hang", "starved"},
+    "address_missing": {"address-changed", "virtual-address"},
+    "no_route": {"unplug", "blackhole"},
+    "inbound_failed": {"drop", "reject", "partition"},
+    "probe_failed": CAUSES.keys(),
+}
+"""For the findings of a live `health`: one of the servers involved must have had one of these faults."""
+
 ABSENCE_KINDS = {
     "down": "server_down",
     "gone": "server_gone",

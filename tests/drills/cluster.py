@@ -34,6 +34,9 @@ class Cluster(Protocol):
     def process(self, host: int) -> int | None:
         """The PID of a member; None while it is not running."""
 
+    def data(self, host: int) -> Path:
+        """A member's data directory."""
+
     def launch(self, host: int) -> None:
         """Start a member that has run before, without waiting for it."""
 

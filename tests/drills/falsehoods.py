@@ -6,12 +6,13 @@ import re
 from typing import TYPE_CHECKING
 
 from tests.drills.blame import false_absence, false_cause, false_in_situation
-from tests.drills.causes import CAUSE_KINDS, CLIENT_KINDS, ELECTION_KINDS, NETWORK, SITUATION_KINDS
+from tests.drills.causes import CAUSE_KINDS, CLIENT_KINDS, ELECTION_KINDS, FROM_HOSTS, NETWORK, SITUATION_KINDS
 from tests.drills.evidence import evident_faults
 from tests.drills.false_clients import false_client_claims, false_writes
 from tests.drills.false_events import false_event, latest_cause
 from tests.drills.plan import ADDRESS_FAULTS
 from tests.drills.timeline import DEGRADING, INTERMITTENT, SLACK_SECONDS, STILL_SENDING, is_active, moments
+from tests.drills.truth import HEALTH_SOURCES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -67,7 +68,11 @@ def _in_finding(scene: Scene, finding: Json, until: float | None = None) -> Iter
     yield from false_client_claims(scene, finding, until)
     if scene.situation and scene.situation.refuted and re.search(scene.situation.refuted, finding.get("text", "")):
         yield f"{kind} matches {scene.situation.refuted}"
-    if is_alarm:
+    if kind in FROM_HOSTS and scene.view.source in HEALTH_SOURCES:
+        faults = {fault.kind for member in scene.involved(finding) for fault in scene.faults_of(member)}
+        if faults.isdisjoint(FROM_HOSTS[kind]):
+            yield f"{kind} ({'+'.join(sorted(faults)) or 'healthy'})"
+    elif is_alarm:
         yield from _in_alarm(scene, finding)
 
 

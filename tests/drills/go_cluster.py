@@ -81,6 +81,9 @@ class GoDrillCluster(Rig[_Node]):
     def process(self, host: int) -> int | None:
         return self.servers[host].pid if self.servers[host].running else None
 
+    def data(self, host: int) -> Path:
+        return self.folder / str(host) / "data"
+
     def launch(self, host: int) -> None:
         self.servers[host].kill()  # reaps the previous process
         self.servers[host].command = self._command(host)
@@ -116,7 +119,7 @@ class GoDrillCluster(Rig[_Node]):
         return "cluster.yaml"
 
     def own_member_list(self, host: int, since: float) -> str | None:
-        path = self.servers[host].folder / "data" / "cluster.yaml"
+        path = self.data(host) / "cluster.yaml"
         return path.read_text() if path.stat().st_mtime > since else None
 
     @property

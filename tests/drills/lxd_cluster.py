@@ -40,6 +40,9 @@ class LxdDrillCluster:
     def process(self, host: int) -> int | None:
         return self.daemons.process(host) if self.daemons.is_running(host) else None
 
+    def data(self, host: int) -> Path:
+        return self.daemons.data(host)
+
     def launch(self, host: int) -> None:
         self.daemons.launch(host)
 

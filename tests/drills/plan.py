@@ -72,6 +72,8 @@ class Plan:
     steps: tuple[Step, ...]
     watched: str
     """Where `live --process` runs: at the `leader`, a `victim` or `any` member."""
+    checks_health: bool = False
+    """Whether the live `health` runs at up to three members, instead of `live --process` at one."""
     settle_seconds: float
     """How long the cluster runs before the captures, which shifts the fault against its periodic role adjustment."""
     lead_seconds: float

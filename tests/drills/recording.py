@@ -18,10 +18,11 @@ from tests.drills.causes import EXITS
 from tests.drills.checks import check_bystanders
 from tests.drills.faults import Saboteur
 from tests.drills.go_cluster import go_cluster
+from tests.drills.health_check import check_health
 from tests.drills.lxd_cluster import lxd_cluster
 from tests.drills.situation import Situation
 from tests.drills.situations import SITUATIONS
-from tests.drills.truth import Claim, Member, Truth, View
+from tests.drills.truth import HEALTH_SOURCES, Claim, Member, Truth, View
 from tests.drills.watcher import Watcher
 from tests.support.rig.network import EDGE
 
@@ -41,6 +42,7 @@ _ELECTION_SECONDS = 6
 """The longest default election timeout. The two times above grow by as much as a cluster's own exceeds it."""
 _START_SECONDS = 3
 """How much longer than the late tcpdump views the recording lasts, because `live` takes time to start."""
+_CHECKED_MEMBERS = 3
 _LAST_POLL_SECONDS = 3
 _POLL_GAP_SECONDS = 5
 """A member that has not answered for longer begins a new claim."""
@@ -81,7 +83,7 @@ class _Drill:
         members, member_list = self._members(), self._cluster.save_member_list(folder)
         faults, views = self._capture(roles)
         if self._plan.surroundings.has_member_list:
-            for view in views:
+            for view in (view for view in views if view.source not in HEALTH_SOURCES):
                 view.member_list = self._save_own_list(view.member, folder / member_list)
         if self._situation.name:
             for host in self._network.hosts:
@@ -130,6 +132,7 @@ class _Drill:
                 self._watch(watched, "late", undo)
                 if time.time() > arrival + _TARDY_SECONDS:
                     raise TimeoutError("the late views began too late: the machine is too busy")
+            checks = self._check_health(by_role["leader"], victims, saboteur.faults)
             for step, future in running:
                 if step.kind != "crashloop":
                     future.result()
@@ -141,7 +144,7 @@ class _Drill:
             self._check_survivors(saboteur.faults)
         for _, future in running:
             future.result()
-        return saboteur.faults, [*self._wire_views((begin, end), late), *self._process_views(watched, end)]
+        return saboteur.faults, [*self._wire_views((begin, end), late), *self._process_views(watched, end), *checks]
 
     def _end_of_late_views(self, arrival: float, faults: list[Fault]) -> float:
         ends = [arrival + _LATE_VIEW_SECONDS, *(fault.end + _SETTLE_SECONDS for fault in faults if fault.end)]
@@ -205,12 +208,32 @@ class _Drill:
 
     def _watch(self, host: int, window: str, undo: ExitStack) -> None:
         """Without TLS the C library uses TCP itself, so `--process` alone would record no traffic."""
+        if self._plan.checks_health:
+            return
         started = []
         for source in ("process+wire",) if self._plan.product == "go-clear" else ("process", "process+wire"):
             path = self._scratch / f"at{host}.{source}.{window}.pcapng"
             started.append(Watcher(self._cluster, host, source, path, reads_clients=self._situation.reads_clients))
             undo.callback(started[-1].kill)
         self._watchers += [(watcher, window, watcher.await_start()) for watcher in started]
+
+    def _check_health(self, leader: list[int], victims: list[list[int]], faults: list[Fault]) -> list[View]:
+        """Check at a victim, the first leader and others at once. A private /proc cannot follow a restart."""
+        if not self._plan.checks_health:
+            return []
+        chance = random.Random(f"checks {self._plan.seed}")
+        others = chance.sample(self._network.hosts, self._plan.members)
+        hosts = dict.fromkeys((*(hosts[0] for hosts in victims[:1]), *leader, *others))
+        steps = zip(self._plan.steps, victims, strict=True)
+        killed = {host for step, each in steps if step.kind in ("kill", "stop") and not step.seconds for host in each}
+        stopped = {host for host in killed if self._cluster.process(host) is None}
+        usable = [host for host in hosts if host in stopped or self._has_stable_process(host, victims, faults)]
+        with ThreadPoolExecutor() as threads:
+            checks = [
+                threads.submit(check_health, self._cluster, host, chance.choice(HEALTH_SOURCES), self._scratch)
+                for host in usable[:_CHECKED_MEMBERS]
+            ]
+        return [check.result() for check in checks]
 
     def _stop_watchers(self) -> float:
         end = time.time()

@@ -17,6 +17,7 @@ MIN_NAMED = 0.97
 MAX_FALSE = 0.005
 """The share of all views that may have a false statement. None may blame a healthy server."""
 _SOURCES = {"wire": "tcpdump", "process": "`--process`", "process+wire": "`--process -i`"}
+_SOURCES |= {"health": "`health`", "probe": "`health --probe`"}
 
 
 class Judged(NamedTuple):

@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from tests.support.rig.network import Addressing
 
 FILE_NAME = "truth.json"
+HEALTH_SOURCES = ("health", "probe")
+"""The live `health`, without and with `--probe`."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -83,7 +85,7 @@ class View:
 
     member: int
     source: str
-    """`wire` (tcpdump), `process` (`live --process`) or `process+wire` (with `-i` too)."""
+    """`wire` (tcpdump), `process` (`live --process`), `process+wire` (with `-i` too), or one of `HEALTH_SOURCES`."""
     window: str
     """`whole` begins before the first fault, `late` when the operator arrives."""
     file: str
@@ -91,6 +93,8 @@ class View:
     end: float
     member_list: str = ""
     """The file that the operator passes to `--members`, if any."""
+    printed: str = ""
+    """What the live `health` printed."""
 
     @property
     def name(self) -> str:

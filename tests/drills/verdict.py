@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from tests.drills.evidence import evident_faults, shows_health
 from tests.drills.falsehoods import falsehoods
 from tests.drills.naming import misses
+from tests.drills.truth import HEALTH_SOURCES
 
 if TYPE_CHECKING:
     from tests.drills.scene import Output, Scene
@@ -30,6 +31,8 @@ class Verdict(NamedTuple):
 def judge(scene: Scene, output: Output) -> Verdict:
     """Without a fault, the cause counts as named if `health` says that the cluster is healthy."""
     false = falsehoods(scene, output)
+    if scene.view.source in HEALTH_SOURCES:  # it stops after a few seconds, sooner than the rules for evidence assume
+        return Verdict(holds_evidence=False, missed=[], false=false)
     if not scene.faults:
         is_evident = shows_health(scene)
         return Verdict(is_evident, ["healthy"] if is_evident and output.health.get("state") != "healthy" else [], false)

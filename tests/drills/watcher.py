@@ -40,7 +40,7 @@ class Watcher:
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 stderr=errors,
-                env=_environment(),
+                env=environment(),
                 start_new_session=True,
             )
 
@@ -69,7 +69,7 @@ class Watcher:
         return has_started
 
 
-def _environment() -> dict[str, str]:
+def environment() -> dict[str, str]:
     """Bytecode is cached in any case: compiling it at each start would take most of the CPU time of a recording."""
     inherited = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
     cache = str(Path(tempfile.gettempdir(), "bytecode"))

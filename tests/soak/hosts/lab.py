@@ -80,7 +80,7 @@ class Lab:
         situation.cleanup.callback(self.finished.set)
 
     def data(self, host: int) -> Path:
-        return self.cluster.daemons.data(host) if self.is_lxd else self.cluster.folder / str(host) / "data"
+        return self.cluster.data(host)
 
     def roles(self, host: int | None = None) -> Answer | None:
         """The latest answer of a member, by default the first, to a poll."""
