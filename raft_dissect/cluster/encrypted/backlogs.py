@@ -11,6 +11,7 @@ from itertools import pairwise, takewhile
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import Backlog
+from raft_dissect.observed.life_signs import LifeSigns
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint, Place
 
@@ -146,10 +147,18 @@ def _resent(link: EncryptedLink, end_ns: int) -> Backlog | None:
 def _snapshots(link: EncryptedLink, links: Sequence[EncryptedLink], end_ns: int) -> Backlog | None:
     """Return a backlog if only this follower receives repeated large transfers, and the next one is not overdue."""
     large = [burst for burst in reversed(link.bursts()) if burst.bytes >= _MIN_SNAPSHOT_BYTES][:_MAX_SNAPSHOTS]
-    if len(links) == 1 or len(large) < _MIN_SNAPSHOTS:
+    if len(large) < _MIN_SNAPSHOTS:
         return None
-    others = [burst for other in links if other is not link for burst in other.bursts()]
-    lone = list(takewhile(lambda burst: not any(_is_alike(burst, other) for other in others), large))
+    others = [other for other in links if other is not link]
+    theirs = [burst for other in others for burst in other.bursts()]
+    # A follower that is away is sent nothing, whatever the others need.
+    responses = LifeSigns((other.reverse.responses.timeline() for other in others if other.reverse), end_ns)
+
+    def is_lone(burst: Burst) -> bool:
+        is_compared = responses.within(burst.first.time_ns - _STALL_NS, burst.last.time_ns) is not None
+        return is_compared and not any(_is_alike(burst, other) for other in theirs)
+
+    lone = list(takewhile(is_lone, large))
     if len(lone) < _MIN_SNAPSHOTS or lone[0].last.time_ns - lone[-1].first.time_ns < _LASTING_NS:
         return None
     pause_ns = lone[0].first.time_ns - lone[1].last.time_ns
