@@ -206,18 +206,32 @@ class _Server:
                 not gap.until
             ):
                 ended = self._back(gap, inside)
-                is_own = begun or (any(map(self._is_own_port, inside)) and not self._keeps_sending(refusal, ended))
+                is_own = (begun is not None and self._may_be_exit(begun)) or (
+                    any(map(self._is_own_port, inside)) and not self._keeps_sending(refusal, ended)
+                )
                 found = _REFUSED if is_own else attempts("address refused")
                 episode = Episode(self._name, found, begun or refusal, begun or refusal, ended, "refused")
                 yield episode._replace(unwatched=self._unwatched(max(failure.last for failure in inside), ended))
+
+    def _may_be_exit(self, begun: Place) -> bool:
+        """Whether a disconnect ties the refusing host to the server. Any host at its address can send resets."""
+        around = begun.time_ns - thresholds.TOGETHER_NS, begun.time_ns + thresholds.TOGETHER_NS
+        opened = (link.connections for link in self._evidence.links(self._name) if link.sender == self._name)
+        ends = (end for group in opened for end in group.ended(*around))
+        return self._evidence.sees_tcp or {(end.by_client, end.is_reset) for end in ends} != {(True, True)}
 
     def _is_own_port(self, refusal: Unreached) -> bool:
         """Whether another host at the server's address would probably have shown.
 
         System calls show no MAC addresses, and the server's own connections fail before they reach a process. But a
-        conflict over one follower's address would not explain why there is no leader.
+        conflict over one follower's address would not explain why there is no leader. A spare never sees a leader, so
+        only rapid attempts show that it is searching for one.
         """
-        return self._evidence.sees_tcp or self._facts.acting_leader(refusal.last.time_ns) is None
+        is_rapid = refusal.last.time_ns - refusal.place.time_ns <= (refusal.times - 1) * thresholds.RETRY_NS
+        is_searching = is_rapid or bool(self._evidence.links(refusal.sender))
+        last_ns = refusal.last.time_ns
+        is_hidden = self._evidence.drops.within(last_ns - self._timing.following_ns, last_ns) is not None
+        return self._evidence.sees_tcp or (is_searching and not is_hidden and not self._facts.acting_leader(last_ns))
 
     def _keeps_sending(self, refusal: Place, ended: Place | None) -> bool:
         """Whether the server's host still sends to a peer on a connection that is older than a refusal.
