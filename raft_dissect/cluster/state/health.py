@@ -71,7 +71,8 @@ def _is_active(facts: ClusterFacts, name: ServerName, since: Place) -> bool:
 
 
 def _leads(leadership: Leadership, end: Place) -> bool:
-    return leadership.ended_by == "capture_end" or end.time_ns - leadership.last.time_ns < JUST_NOW_NS
+    is_pausing = leadership.ended_by != "step_down" and end.time_ns - leadership.last.time_ns < JUST_NOW_NS
+    return leadership.ended_by == "capture_end" or is_pausing
 
 
 def _led(facts: ClusterFacts, leader: Leadership, members: Quorum, least: int) -> Health:
@@ -97,6 +98,8 @@ def follows(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
     seen = facts.last_seen(name)
     if seen is None or facts.end is None or facts.end.time_ns - seen.time_ns > facts.timing.following_ns:
         return False
+    if any(move.successor == name and move.is_proven and not move.is_over for move in facts.rebindings):
+        return False  # no heartbeat reaches it, and in TLS its first request can look like a response
     asked = next((election for election in reversed(facts.elections) if election.candidate == name), None)
     return asked is None or asked.place <= leader.first or seen.time_ns - asked.place.time_ns > JUST_NOW_NS
 
