@@ -164,6 +164,8 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         records=tuple(node._replace(address=pseudonym(node.address)) for node in facts.records),
         probes=facts.probes and tuple(map(probe, facts.probes)),
         aio_fault=facts.aio_fault,
+        unrouted=tuple(map(pseudonym, facts.unrouted)),
+        lacks_carrier=facts.lacks_carrier,
     )
 
 

@@ -120,8 +120,19 @@ def _is_blinded(facts: ClusterFacts, condition: Condition) -> bool:
 def with_probe_hint(report: Report, conditions: tuple[Condition, ...]) -> tuple[Condition, ...]:
     """Return the conditions, and suggest `--probe` where the members are known but their state is not."""
     return tuple(
-        condition._replace(next_step=joined("; ", (condition.next_step, "add --probe to check the other members")))
-        if condition.state == "unknown" and facts is not None and facts.hosts and len(facts.listed) > 1
-        else condition
+        _suggesting_probes(condition) if facts is not None and facts.hosts and len(facts.listed) > 1 else condition
         for condition, facts in zip_longest(conditions, report.all_clusters)
     )
+
+
+def _suggesting_probes(condition: Condition) -> Condition:
+    """A failed voter is soon demoted to a spare, which gets no traffic. The cluster is then healthy without it."""
+    from raft_dissect.diagnosis.words import servers  # imported lazily: start-up time
+
+    if condition.state == "unknown":
+        step = joined("; ", (condition.next_step, "add --probe to check the other members"))
+        return condition._replace(next_step=step)
+    unchecked = [row.server for row in condition.table if row.state == "unknown"]
+    if condition.state != "healthy" or not unchecked:
+        return condition
+    return condition._replace(remarks=(*condition.remarks, f"add --probe to check {servers(unchecked)}"))

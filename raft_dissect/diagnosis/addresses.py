@@ -49,7 +49,7 @@ def address_conflicts(facts: ClusterFacts) -> Iterator[Finding]:
             kind="address_conflict",
             description=text,
             advice=Advice(
-                f"find these MAC addresses with `ip link`, and leave {conflict.host} to {name} alone",
+                f"find {listed(conflict.macs)} with `ip link`, and assign {conflict.host} only to the member's host",
                 "Look for a cloned virtual machine, a DHCP lease or a virtual IP address.",
             ),
             servers=(conflict.server,),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.hosts import has_leader, is_blocked, is_uncontacted, lacks_address
+from raft_dissect.cluster.state.hosts import has_leader, is_blocked, is_uncontacted, lacks_address, voters_of
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.probes import certificate_faults, peer_faults
 from raft_dissect.diagnosis.words import SAFE_RESTART, listed, quorum_impact, server, servers
@@ -57,6 +57,8 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
         text = Description(f"does not have its address {own.address}", "no interface of its host has it")
         advice = Advice("restore that address, unless it is translated", "The other members know it only by that one.")
         yield _finding("address_missing", name, text, advice)
+    if view.unrouted:
+        yield _no_route(facts, view, name)
     if host.unusable_file is not None:
         text = Description(f"has an empty or damaged {host.unusable_file}", "its application cannot find the leader")
         advice = Advice("copy that file from another member", f"The server reads it at its next start. {SAFE_RESTART}")
@@ -67,6 +69,16 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
     yield from _process(facts, view, name)
     if not is_readdressed:
         yield from _connections(facts, view, name, own)
+
+
+def _no_route(facts: ClusterFacts, view: HostView, name: ServerName) -> Finding:
+    """Describe missing routes. If they concern no voter, they affect only those members."""
+    fault, action = "no route to", "check `ip route` and `ip link` on its host"
+    if view.facts.lacks_carrier:
+        fault, action = "no carrier on its link to", "check `ip link` on its host, its cable and its switch port"
+    names = view.unrouted if {*view.unrouted}.isdisjoint(voters_of(facts)) else (name, *view.unrouted)
+    text = Description(f"{server(name)} has {fault} {servers(view.unrouted)}")
+    return Finding.of("warning", "no_route", text, Advice(action), names, ())
 
 
 def _storage(view: HostView, name: ServerName) -> Iterator[Finding]:

@@ -130,6 +130,7 @@ KINDS: dict[str, Kind] = {
     "out_of_files": _direct("the local server has no free file descriptors", "open-files"),
     "no_listener": _direct("the local server has no listening socket", "logs", effects=_UNREACHABLE_EFFECTS),
     "address_missing": _direct("the host lacks its server's address", "addresses", effects=_UNREACHABLE_EFFECTS),
+    "no_route": _direct("the host has no route or no carrier", "network", effects=_UNREACHABLE_EFFECTS),
     "name_unresolved": _direct("a member's DNS name does not resolve", "addresses"),
     "storage_unwritable": _direct("the data directory's file system is full or read-only", "full-disk"),
     "no_voters": _direct("the stored configuration has no voter", "quorum"),

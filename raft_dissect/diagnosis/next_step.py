@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 _ABSENCES: dict[AbsenceKind, Step] = {
     "down": Step("is down", "start it"),
-    "gone": Step("is unreachable", "check its host and its link"),
+    "gone": Step("is unreachable", "check its host, its address and its link"),
     "hung": Step("is hung", "check its process and its disk"),
     "cut_off": Step("is cut off", "check the network and the firewalls on the path to it"),
     "unresponsive": Step("is unresponsive", "check its process and the network to it"),
@@ -55,15 +55,28 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
     return *steps, *_inferred_steps(facts, health._replace(members=rest), others)
 
 
-def remarks(health: Health, findings: Sequence[Finding]) -> tuple[str, ...]:
-    """Return the faults of stand-bys and spares that a host or a probe shows. They do not degrade the cluster."""
-    shown = (finding for finding in findings if KINDS[finding.kind].is_direct or KINDS[finding.kind].subject == "api")
-    return tuple(Step(finding.summary, finding.action).text for finding in shown if _is_remark(finding, health))
+def remarks(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> tuple[str, ...]:
+    """Return the faults of stand-bys and spares, which do not degrade the cluster. A failed voter soon becomes one."""
+    if health.leader is None:
+        return ()
+    members = health.members
+    direct = [finding for finding in findings if KINDS[finding.kind].is_direct and _is_remark(finding, health)]
+    rest = {*members.others} - {name for finding in direct for name in finding.servers}
+    lasting = [
+        finding
+        for finding in findings
+        if is_ongoing(finding) and not (KINDS[finding.kind].is_direct or _is_about_catch_up(finding))
+        if _affects_only_non_voters(finding, members._replace(others=tuple(rest)))
+    ]
+    missing = tuple(absence for absence in facts.absences if absence.server in rest and absence.is_current)
+    inferred = _faults(facts, members._replace(missing=missing, behind=()), lasting, findings)
+    steps = (*(Step(finding.summary, finding.action) for finding in direct), *inferred)
+    return tuple(dict.fromkeys(step.text for step in steps))
 
 
 def _direct(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Finding]:
     """Return the findings from hosts, then those from probes, unless the traffic shows more about the probed server."""
-    explicit = (absence for absence in facts.absences if absence.evidence != "probe" and absence.kind != "unresponsive")
+    explicit = (absence for absence in facts.absences if absence.evidence != "probe" and not absence.is_vague)
     observed = {absence.server for absence in explicit if not absence.ended}
     direct = [finding for finding in findings if KINDS[finding.kind].is_direct]
     probed = [finding for finding in direct if finding.kind == "probe_failed"]
@@ -191,7 +204,7 @@ def capture_at(facts: ClusterFacts, health: Health) -> str:
     assert health.leader is not None
     leader = health.leader.leader
     if facts.vantage == leader and health.members.is_known:
-        return "check that the member list is current, and that the leader can resolve and reach each voter's address"
+        return "check that the member list is current, that the leader can resolve and reach each voter, and the MTU"
     if facts.vantage == leader:
         return "capture for 2 minutes, or add --members"
     where = f"capture on the leader ({server(leader)})"
@@ -224,12 +237,17 @@ def _about_behind(facts: ClusterFacts, name: ServerName, findings: Sequence[Find
 
 
 def _about_absence(facts: ClusterFacts, absence: Absence, findings: Sequence[Finding]) -> Step:
+    for finding in findings:
+        if finding.kind == "address_conflict" and absence.server in finding.servers:
+            return Step(finding.summary, finding.action)
     is_conflict = absence.kind == "hung" and rejection_before(facts, absence) is not None
     default = Step("is hung after it rejected entries", "check its log") if is_conflict else _ABSENCES[absence.kind]
     if absence.kind == "down" and facts.hosts:  # a refusal looks the same if it cannot start, or has been reinstalled
         default = default._replace(action="start it, or run `sudo raft-dissect health` there to see why")
     elif absence.kind == "unresponsive" and absence.evidence == "refused":
         default = Step("refuses connections", "start it, or if it is running, check its listener and its address")
+    elif absence.kind == "cut_off" and absence.evidence == "campaign":  # its small vote requests do arrive
+        default = default._replace(action="check the firewalls and the MTU on the path to it")
     elif absence.causes == ("address_changed",):
         host = facts.new_host(absence.server)
         action = f"check whether it has moved to {host}" if host else "check which host has that address"

@@ -12,10 +12,11 @@ from raft_dissect.cluster.state.hosts import (
     is_sending,
     is_unreachable,
     lacks_address,
+    may_be_electing,
     voters_of,
 )
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
-from raft_dissect.diagnosis.words import quorum_impact, server, servers
+from raft_dissect.diagnosis.words import listed, quorum_impact, server, servers
 from raft_dissect.util.addresses import is_loopback, split
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import SECOND_NS, duration
@@ -109,6 +110,11 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
     if not any(name in unreached and member.role != "spare" for name, member in facts.listed):
         return None
     found = health(facts)
+    own = (each for each in facts.rebindings if each.server == view.server and not each.is_over)
+    if (rival := next((each for each in own if len(each.macs) > 1), None)) is not None:
+        summary = f"{_origin(view)} gets no response from {servers(failed)}, and another host may have its address"
+        advice = Advice(f"find the MAC addresses {listed(rival.macs)} with `ip link`")
+        return _warning("probe_failed", [view.server], Description(summary), advice)
     if found.leader is None and len({*voters} - {*failed}) < majority(len(voters)):
         doubt = "" if found.state == "no_leader" else " unless only this member is cut off"
         summary = f"{_origin(view)} gets no response from {servers(failed)}, so quorum is lost{doubt}"
@@ -123,26 +129,35 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
 
 def _failed_probe(facts: ClusterFacts, view: HostView, name: ServerName, probe: Probe) -> Finding:
     action = "check its log, its load and its disk" if name == view.server else "run `sudo raft-dissect health` there"
-    if probe.outcome in _UNREACHED:
+    is_absent = any(absence.server == name and absence.ended is None for absence in facts.absences)
+    if probe.outcome in ("unreachable", "timeout") and (source := _other_source(facts, name)):
+        fault, detail = f"cannot be reached at {probe.address}, but sends from {source}", _UNREACHED[probe.outcome]
+        action = "check whether its address has changed, and the firewalls on the path"
+    elif probe.outcome in _UNREACHED:
         fault, detail = f"cannot be reached from {_origin(view)}", _UNREACHED[probe.outcome]
         action = "check its host, its address and the firewalls on the path"
         if probe.outcome == "rejected":
             action = f"open port {split(probe.address)[1]} in the firewall on its host, or on the path to it"
-    elif is_sending(facts, name):
+    elif is_sending(facts, name) and not is_absent and name not in view.disconnected:
         verb = "refuses" if probe.outcome == "refused" else "does not answer"
         fault, detail = f"is running, but {verb} new connections", ""
     elif probe.outcome == "refused":
         fault, detail = "refuses connections", f"its process is not running, or does not listen on {probe.address}"
     else:
         fault, detail = "does not respond", "its host accepted a connection, but the TLS handshake timed out"
-    role = next((member.role for listed, member in facts.listed if listed == name), None)
+    role = next((member.role for other, member in facts.listed if other == name), None)
     if role == "spare" and name != view.server and probe.outcome != "stalled":
         action += ", or remove this spare from the cluster if it has left"
     elif role == "standby" and name != view.server and probe.outcome == "refused":
         action += ", and check whether it was reinstalled"
-    is_absent = any(absence.server == name and absence.ended is None for absence in facts.absences)
     text = Description(f"{server(name)} {fault}", detail, quorum_impact(facts, name) if is_absent else "")
     return _warning("probe_failed", [name], text, Advice(action))
+
+
+def _other_source(facts: ClusterFacts, name: ServerName) -> str | None:
+    """Return the host that a member's messages come from, if that is not its listed one."""
+    known, member = facts.server(name), dict(facts.listed).get(name)
+    return known.host if known and known.first_seen and member and known.host not in member.hosts else None
 
 
 def _silent_standbys(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
@@ -173,7 +188,8 @@ def _are_responses_due(facts: ClusterFacts, leader: Leadership, end_ns: int) -> 
 def _are_heartbeats_due(facts: ClusterFacts, view: HostView, end_ns: int) -> bool:
     """Whether a leader could exist and reach this host, and has had the time to send it heartbeats."""
     is_explained = view.transfer_from is not None or is_unreachable(facts, view) or any(certificate_faults(facts, view))
-    return end_ns - view.first.time_ns >= _HEARTBEATS_NS and has_responding_quorum(facts, view) and not is_explained
+    is_led = has_responding_quorum(facts, view) and not may_be_electing(facts, view)
+    return end_ns - view.first.time_ns >= _HEARTBEATS_NS and is_led and not is_explained
 
 
 def certificate_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:

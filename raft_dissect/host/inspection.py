@@ -36,6 +36,8 @@ if TYPE_CHECKING:
     from raft_dissect.values import Member
 
 _MAX_CALLERS = 200
+_LOWER_UP = 0x10000
+"""IFF_LOWER_UP: the link has a carrier."""
 _USABLE_STATES = ("01", "0A")
 """ESTABLISHED and LISTEN in /proc/net/tcp."""
 _READ_ONLY_OPTIONS = {"ro", "emergency_ro", "shutdown"}
@@ -174,6 +176,7 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
             return facts
         hosts = [canonical(host) for host in ip_addresses(own)]
         facts = facts._replace(own=own, has_address=any(map(is_local, hosts)) if hosts else None)
+        facts = _with_routes(facts, routes, [*filter(is_local, hosts)])
         if server is None or facts.process is None:
             return facts
         listeners = [ends.local for ends in server.sockets if ends.is_listening]
@@ -194,6 +197,22 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
         or any(ends.local[1] in ports and ends.remote[0] != ends.local[0] for ends in connections),
     )
     return facts._replace(process=process, is_bound_to_address=any(host in hosts for host, _ in listeners))
+
+
+def _with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str]) -> HostFacts:
+    """Add the members to which no packet can be sent. Without `own_hosts`, the server may use another routing table."""
+    if not own_hosts:
+        return facts
+    dead: set[int] = set()
+    with suppress(OSError):
+        dead = {link.ifindex for link in routes.links() if not link.flags & _LOWER_UP}
+    unrouted = {}
+    for member in facts.members:
+        hosts = [canonical(host) for host in ip_addresses(member) if "%" not in host]
+        found = [route for host in hosts for source in (None, *own_hosts) if (route := routes.route(host, source))]
+        if hosts and all(route.ifindex in dead and not route.is_local for route in found):
+            unrouted[member.address] = bool(found)
+    return facts._replace(unrouted=tuple(unrouted), lacks_carrier=bool(unrouted) and all(unrouted.values()))
 
 
 def _served(member: Member, server: LocalServer) -> Iterator[str]:

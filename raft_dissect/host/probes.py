@@ -56,6 +56,7 @@ _ERRORS: dict[int | None, ProbeOutcome] = {
     errno.EHOSTUNREACH: "unreachable",
     errno.ENETUNREACH: "unreachable",
     errno.EADDRNOTAVAIL: "unreachable",
+    errno.EINVAL: "unreachable",  # a blackhole route
     errno.EACCES: "rejected",
     errno.EPERM: "rejected",
     errno.ETIMEDOUT: "timeout",

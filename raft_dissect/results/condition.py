@@ -23,6 +23,7 @@ from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.results.members import MemberState, member_states
 from raft_dissect.util.addresses import split
+from raft_dissect.util.quorum import majority
 from raft_dissect.util.references import Text, joined
 from raft_dissect.util.reprs import brief, counts
 from raft_dissect.util.units import counted, duration
@@ -92,7 +93,7 @@ class Condition(NamedTuple):
     has_doubts: bool = False
     """Whether the state is `unknown` because of the latest writes or a recent restart, which more time would decide."""
     remarks: tuple[str, ...] = ()
-    """The faults of stand-bys and spares that a host or a probe shows, and slow followers; one clause for each."""
+    """The faults of stand-bys and spares, and slow followers; one clause for each."""
     table: tuple[MemberState, ...] = ()
     """The state of each member."""
     local: ServerName | None = None
@@ -127,11 +128,7 @@ def condition(
     if found.state == "unknown":  # a member that vanished long ago leaves no other trace
         hints = (Step(note.summary, note.action).text for note in ranked if note.kind == "unresolved_address")
         found = found._replace(next_step=joined("; ", (*hints, found.next_step or "")) or None)
-    absences = {
-        absence.server: absence
-        for absence in facts.absences
-        if not (absence.ended or absence.unwatched or absence.evidence == "isolated")
-    }
+    absences = {absence.server: absence for absence in facts.absences if absence.is_current}
     lasting = tuple(filter(is_ongoing, ranked))
     is_led = found.leader is not None and found.members is not None and not found.members.lacking
     has_quorum = False if found.state == "no_leader" else is_led or None
@@ -203,7 +200,7 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         leader,
         term,
         estimated=facts.estimated and facts.confirmed and bool(facts.leaders),
-        remarks=remarks(found, findings),
+        remarks=remarks(facts, found, findings),
         table=member_states(facts, found),
     )
     if found.state == "no_leader":
@@ -216,7 +213,9 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     if found.leader is None:
         reason, advice = _why_no_leader_is_seen(facts, findings, steps)
         steps = tuple(step._replace(fault="") if step.fault == reason else step for step in steps)  # say it once
-        return known._replace(reason=reason, next_step=_joined((*steps, *_stored_quorum(facts))) or advice)
+        return known._replace(
+            reason=reason, next_step=_joined((*steps, *_stored_quorum(facts), *_hung_quorum(facts))) or advice
+        )
     if not steps and (unsure := _unsure(facts, found, known, found.leader.leader)) is not None:
         return unsure
     if found.state == "unknown" and found.members.lacking:
@@ -265,6 +264,15 @@ def _stored_quorum(facts: ClusterFacts) -> list[Step]:
     if lacks_address(facts, view):  # that explains the failed probes
         return []
     return [Step("its host reaches no other member", "check its link and firewall, and then the others")]
+
+
+def _hung_quorum(facts: ClusterFacts) -> list[Step]:
+    """Warn a running member of a lost quorum. A stalled handshake does not prove that Raft has stopped."""
+    probes = (probe for view in facts.hosts if not view.is_stopped for probe in view.probes)
+    failed = {name for name, probe in probes if probe.outcome in ("refused", "stalled")}
+    voters = {*voters_of(facts)}  # a joining server knows no roles
+    is_lost = bool(voters) and len(voters - failed) < majority(len(voters))
+    return [Step("too few voters respond, so quorum is probably lost", "")] if is_lost else []
 
 
 def _unsure(facts: ClusterFacts, found: Health, known: Condition, leader: ServerName) -> Condition | None:
@@ -368,7 +376,10 @@ def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], ste
         return "the watched process exited, and a restart would not show", "give --process the program's name"
     if len(facts.hosts) == 1 and (step := _left_out(facts, facts.hosts[0])) is not None:
         return step.fault, step.action
-    return _LEADER_UNKNOWN[facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"]
+    cause = facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"
+    if facts.hosts and cause in ("one_sender", "one_place"):  # our own capture has both directions
+        return _LEADER_UNKNOWN["one_place"][0], "run `health` on the other voters"
+    return _LEADER_UNKNOWN[cause]
 
 
 def _left_out(facts: ClusterFacts, view: HostView) -> Step | None:
@@ -379,7 +390,7 @@ def _left_out(facts: ClusterFacts, view: HostView) -> Step | None:
     name = server(view.server)
     return Step(
         f"{name} requests votes and gets no heartbeats, although a majority of the voters responds to probes",
-        f"run `health` on another member, and check there whether {name} is still a member",
+        f"run `health` on another member, and check whether {name} is still a member; if so, check the path's MTU",
     )
 
 

@@ -144,6 +144,10 @@ class HostFacts(NamedTuple):
     """None if the members were not probed."""
     aio_fault: AioFault | None = None
     """Why the kernel provides no context for asynchronous I/O, with which a server writes its log."""
+    unrouted: tuple[str, ...] = ()
+    """The addresses of the members to which the host has no route, or only one through a link without a carrier."""
+    lacks_carrier: bool = False
+    """Whether the latter holds for all of them."""
 
     def lasting(self) -> HostFacts:
         """Return only the member list, which a long recording repeats in each file."""

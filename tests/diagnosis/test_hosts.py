@@ -8,7 +8,7 @@ import pytest
 from raft_dissect import api
 from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.capture.process_records import decode_record, encode_record
-from raft_dissect.commands.referral import with_wait_hint
+from raft_dissect.commands.referral import with_probe_hint, with_wait_hint
 from raft_dissect.results.condition import conditions
 from raft_dissect.values import Member, Place, TimePassed
 from raft_dissect.values.host import HostFacts, Probe, ServerProcess
@@ -550,3 +550,33 @@ def test_an_only_member_on_loopback_is_pointed_out_once_another_host_is_refused(
 def test_the_leader_names_the_voter_without_raft_traffic(capture):
     done = run("health", capture(host(1), FOLLOWING))
     assert (done.code, "no Raft response from server node3" in done.out) == (12, True)
+
+
+def test_a_voter_that_exited_just_before_its_probe_is_not_called_running(capture):
+    script = without_server_2(beat(Script(), 0, 4000, 2, 3).at(4000).kill(2), 4000, 4800)
+    done = run("report", capture(host(1, probes={2: "refused"}), script.packets(), seconds=4.8))
+    assert "node2 refuses connections" in done.out
+    assert "is running" not in done.out
+
+
+def test_a_healthy_line_names_the_spare_that_only_a_probe_would_check(capture):
+    report = api.analyze(capture(host(1, (*THREE, "spare")), LEADING))
+    (found,) = with_probe_hint(report, conditions(report))
+    assert (found.state, found.next_step) == ("healthy", None)
+    assert re.fullmatch("add --probe to check server .10.0.0.4.", found.remarks[0])
+
+
+def test_a_host_without_a_carrier_blames_no_peer(capture):
+    facts = host(2, probes={1: "unreachable", 3: "unreachable"}, unrouted=(address(1), address(3)), lacks_carrier=True)
+    done = run("health", capture(facts))
+    assert done.out.startswith("unknown: server node2 has no carrier on its link to servers node1 and node3; check")
+    assert "quorum" not in done.out
+
+
+def test_a_missing_route_is_ignored_while_that_member_keeps_responding(capture):
+    assert health(capture(host(1, unrouted=(address(2),)), LEADING))["state"] == "healthy"
+
+
+def test_a_missing_route_to_a_spare_does_not_degrade_the_cluster(capture):
+    done = run("health", capture(host(1, (*THREE, "spare"), unrouted=(address(4),)), LEADING))
+    assert (done.code, "server node1 has no route to server node4" in done.out) == (0, True)

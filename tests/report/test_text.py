@@ -102,7 +102,7 @@ def test_a_report_without_findings_gives_the_reason_and_the_step_of_health() -> 
     """LXD member node3 was removed by force, and keeps running."""
     shown = " ".join(run("report", str(TEST_DATA / "services" / "removed-member.pcapng.xz")).out.split())
     assert "Server node3 requests votes and gets no heartbeats" in shown
-    assert "whether server node3 is still a member." in shown
+    assert "whether server node3 is still a member" in shown
 
 
 def test_servers_in_an_unknown_state_are_not_counted_as_down() -> None:

@@ -56,6 +56,16 @@ class Absence(NamedTuple):
         """The duration; None if the server did not return."""
         return None if self.ended is None else (self.ended.time_ns - self.begun.time_ns) / 1e9
 
+    @property
+    def is_current(self) -> bool:
+        """Whether the server itself is known to be missing at the end of the capture."""
+        return not (self.ended or self.unwatched or self.evidence == "isolated")
+
+    @property
+    def is_vague(self) -> bool:
+        """Whether no cause is confirmed, so that a probe can add to it."""
+        return self.kind == "unresponsive" and self.causes != ("address_changed",)
+
     def overlaps(self, first: Place, last: Place) -> bool:
         """Whether the server was missing at any time from `first` to `last`."""
         return self.begun.time_ns <= last.time_ns and (self.ended is None or self.ended.time_ns >= first.time_ns)

@@ -47,6 +47,8 @@ class HostView(NamedTuple):
     """The servers that closed a connection to the leader in the last few seconds."""
     young_seconds: float | None = None
     """The age of the local server's process, if it is so young that it may be between two restarts of a loop."""
+    unrouted: tuple[ServerName, ...] = ()
+    """The members to which the host cannot send any packet."""
 
     @property
     def is_stopped(self) -> bool:

@@ -233,9 +233,10 @@ class Evidence:
         """Whether the former holder of an address sends unanswered neighbour requests for it."""
         return self.confirmed_ns(host) < self._observations.hardware.disowned_ns.get(host, 0)
 
-    def opened_from(self, host: str, evidence_kind: EvidenceKind) -> LifeSigns:
-        """Like `at_port`, for the connections from one address to any port of the cluster."""
-        return self._signs((clients[host] for _, clients in self._ports if host in clients), evidence_kind)
+    def opened_from(self, host: str, evidence_kind: EvidenceKind, besides: ServerName | None = None) -> LifeSigns:
+        """Like `at_port`, for the connections from one address to any port of the cluster, except that of `besides`."""
+        routes = (clients[host] for listener, clients in self._ports if host in clients and listener != besides)
+        return self._signs(routes, evidence_kind)
 
     def first_opened_ns(self, host: str) -> int:
         """Return when an address first connected to the cluster: 0 if before the capture, and `NEVER_NS` if never."""

@@ -130,7 +130,8 @@ class _Address:
         own = [failure for failure in self._failures if failure.last.time_ns >= first_ns - thresholds.RETRY_NS]
         if not own or self._has_exited(first_ns):
             return None
-        greeted = evidence.opened_from(self._host, "greeted").first_from(first_ns + thresholds.TOGETHER_NS)
+        # A traced process also connects to itself, which works during a conflict.
+        greeted = evidence.opened_from(self._host, "greeted", name).first_from(first_ns + thresholds.TOGETHER_NS)
         back = min(filter(None, (greeted, self._working_from(first_ns))), default=None)
         period = first_ns - thresholds.IN_FLIGHT_NS, (back or evidence.end).time_ns
         is_announced = any(claim.is_unsolicited and claim.mac == receiving.mac for claim in self._claims)

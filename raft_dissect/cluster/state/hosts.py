@@ -70,7 +70,7 @@ def with_hosts(
     matches = [sum(bool(facts.server(name)) for name, _ in each) for facts, each in zip(clusters, lists, strict=True)]
 
     def completed(facts: ClusterFacts) -> ClusterFacts:
-        views = [_view(inspection, facts.listed, end_ns) for inspection in current]
+        views = [_attributed(_view(inspection, facts.listed, end_ns), facts, observations) for inspection in current]
         if len(views) == 1:  # merged captures also have packets that never arrived at this host
             attempts = _attempts(views[0], facts.listed, observations, unreached, end_ns)
             sender = _transfer_from(views[0], facts.listed, observations, end_ns)
@@ -178,17 +178,26 @@ def has_responding_quorum(facts: ClusterFacts, view: HostView) -> bool:
     return sum(view.responds(name) for name in valid & {*voters} - {view.server}) >= majority(len(voters))
 
 
+def may_be_electing(facts: ClusterFacts, view: HostView) -> bool:
+    """Whether another voter has failed. It may have been the leader, and an election can take a minute."""
+    failed = {name for name, _ in view.probes if not view.responds(name)}
+    failed |= {absence.server for absence in facts.absences if absence.kind == "down"}
+    return any(name in failed and name != view.server for name in voters_of(facts))
+
+
 def reaches_a_peer(view: HostView) -> bool:
     """Whether another host has answered a probe, if only with a refusal. Otherwise this host may be cut off."""
     return any(probe.outcome in ("responded", *_PROBED) for name, probe in view.probes if name != view.server)
 
 
 def is_uncontacted(facts: ClusterFacts, view: HostView) -> bool:
-    """Whether a majority of the voters responds to probes, but no leader or candidate connects to this host."""
+    """Whether the other voters respond to probes, but no leader or candidate connects to this host."""
     own, process = view.facts.own, view.facts.process
     if own is None or process is None or view.is_spare or has_leader(facts, view):
         return False
     if process.is_contacted and not view.attempts.is_turned_away:  # LXD may keep an API connection to a removed member
+        return False
+    if may_be_electing(facts, view) and not view.attempts.is_turned_away:
         return False
     return has_responding_quorum(facts, view) and view.place.time_ns - process.started_ns >= facts.timing.reconnect_ns
 
@@ -206,7 +215,8 @@ def is_blocked(facts: ClusterFacts, view: HostView) -> bool:
 def is_unreachable(facts: ClusterFacts, view: HostView) -> bool:
     """Whether a fault of this host keeps the peers from connecting to it. Raft responds on the peer's connection."""
     is_deaf = view.facts.process is not None and not view.accepts_connections
-    return is_deaf or lacks_address(facts, view) or is_uncontacted(facts, view) or is_blocked(facts, view)
+    is_cut_off = 0 < len(view.unrouted) >= len(facts.listed) - 1
+    return is_deaf or is_cut_off or lacks_address(facts, view) or is_uncontacted(facts, view) or is_blocked(facts, view)
 
 
 def _view(inspection: Inspection, listed: Sequence[ListedServer], end_ns: int) -> HostView:
@@ -217,6 +227,31 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], end_ns: int) -
     age_ns = STABLE_NS if facts.process is None else max(end_ns - facts.process.started_ns, 0)
     young_seconds = age_ns / SECOND_NS if age_ns < STABLE_NS else None
     return HostView(own, facts, inspection.first, inspection.place, probes, young_seconds=young_seconds)
+
+
+def _attributed(view: HostView, facts: ClusterFacts, observations: Observations) -> HostView:
+    """Keep what a host shows about its peers. A failed probe counts only if routes, addresses and links worked."""
+    unrouted = tuple(name for name, member in facts.listed if member.address in view.facts.unrouted)
+    if any(_exchanges_messages(facts, view, name) for name in unrouted):
+        unrouted = ()  # routing rules treat the server differently from the inspecting process
+    rebound = {name for found in facts.rebindings if found.is_proven and not found.is_over for name in found.servers}
+    losses = (loss for _, _, route in observations.all_routes() for loss in route.losses)
+    is_lossy = any(view.place.time_ns - loss.place.time_ns <= _RECENT_NS for loss in losses)
+    probes = tuple(
+        (name, probe)
+        for name, probe in view.probes
+        if probe.outcome == "responded" or (name not in unrouted and rebound.isdisjoint((name, view.server)))
+        if not (probe.outcome in ("timeout", "stalled") and is_lossy and is_sending(facts, name))
+    )
+    return view._replace(probes=probes, unrouted=unrouted)
+
+
+def _exchanges_messages(facts: ClusterFacts, view: HostView, peer: ServerName) -> bool:
+    """Whether a peer keeps sending new messages to a host, which needs that host's ACKs."""
+    known = facts.server(peer)
+    if view.is_stopped or known is None or known.first_seen is None or known.last_seen is None:
+        return False
+    return is_sending(facts, peer) and known.last_seen.time_ns - known.first_seen.time_ns >= SECOND_NS
 
 
 def _peers(view: HostView, listed: Sequence[ListedServer]) -> dict[str, ServerName]:
@@ -241,8 +276,10 @@ def _attempts(
         if failure.kind in _ATTEMPTS and failure.times > 1 and failure.ended is None
         if end_ns - failure.last.time_ns <= _RECENT_NS
         and (failure.kind == "unresolved" or split(failure.address)[1] == port)
+        if not _has_connected_since(failure, observations)
     ]
-    tried = [(peers[sender], host, kind) for sender, host, kind in failures if sender in peers]
+    routed = {host: name for host, name in peers.items() if name not in view.unrouted}
+    tried = [(routed[sender], host, kind) for sender, host, kind in failures if sender in routed]
     refused = (sender for sender, host, kind in failures if kind == "refused" and host not in (sender, *here, *peers))
     outsiders = (sender for sender in refused if sender not in peers and not is_loopback(sender))
     return Attempts(
@@ -251,6 +288,13 @@ def _attempts(
         is_turned_away=own.role == "voter" and _is_turned_away(view, here, peers, observations, end_ns),
         refused_outsider=next(outsiders, None) if view.is_on_loopback else None,
     )
+
+
+def _has_connected_since(failure: Unreached, observations: Observations) -> bool:
+    """Whether a new connection succeeded after abandoned ones. That says nothing about large segments."""
+    route = observations.routes.get(failure.address, {}).get(str(failure.sender))
+    accepted = () if route is None or failure.kind == "unacknowledged" else route.timelines("accepted")
+    return any(timeline.first_from(failure.last.time_ns + 1) for timeline in accepted)
 
 
 def _is_turned_away(
@@ -315,7 +359,7 @@ def _with_absences(facts: ClusterFacts, view: HostView) -> ClusterFacts:
     absences = [found for found in facts.absences if found.ended or found.kind != "down" or found.server not in deaf]
     for absence in _absences(facts, view):
         known = [found for found in absences if found.server == absence.server and found.ended is None]
-        if absence.evidence == "host" or all(found.kind == "unresponsive" or found.unwatched for found in known):
+        if absence.evidence == "host" or all(found.is_vague or found.unwatched for found in known):
             begun = min(found.begun for found in (*known, absence))
             absences = [*(found for found in absences if found not in known), absence._replace(begun=begun)]
     return facts._replace(absences=tuple(absences))
@@ -362,6 +406,8 @@ def _with_leadership(facts: ClusterFacts) -> ClusterFacts:
 def _sole_voter(facts: ClusterFacts, view: HostView, missing: Collection[ServerName]) -> ServerName | None:
     """Return the only voter, if it runs and has nobody to send heartbeats to. It elects itself when it starts."""
     voters = voters_of(facts)
+    failed = (name for name, probe in view.probes if probe.outcome != "responded" and name != view.server)
+    missing = {*missing, *view.unrouted, *failed}
     replicas = [name for name, member in facts.listed if member.role != "spare" and name not in missing]
     if len(voters) != 1 or replicas != voters:
         return None

@@ -1,0 +1,37 @@
+"""What `health` says on real members after the trouble began. The name of each drill gives its fault."""
+
+import pytest
+
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+
+@pytest.mark.parametrize(
+    ("seed", "state", "words"),
+    [
+        pytest.param(20322, "healthy", "server 10.77.0.4 is down", id="a killed voter has been demoted"),
+        pytest.param(
+            20330, "unknown", "several hosts claim the address of server 10.77.0.4", id="a clone of this host"
+        ),
+        pytest.param(20426, "unknown", "several hosts claim", id="a clone, while the server connects to itself"),
+        pytest.param(20307, "unknown", "another host may have its address", id="a clone, seen briefly"),
+        pytest.param(
+            20334, "degraded", "fd77::1 is on the host of server fd77::2", id="another host refuses the probe"
+        ),
+        pytest.param(20345, "degraded", "cannot be reached at 10.77.0.2:9000", id="the old address is probed"),
+        pytest.param(20340, "degraded", "the MTU", id="large packets are lost"),
+        pytest.param(20429, "unknown", "quorum is probably lost", id="two of three voters hang"),
+        pytest.param(20402, "unknown", "server fd77::1 has no route to", id="blackhole routes"),
+        pytest.param(20412, "healthy", "node2 cannot be reached", id="the only stand-by has a firewall"),
+    ],
+)
+def test_the_line_points_to_the_fault(seed, state, words):
+    (capture,) = (TEST_DATA / "drills").glob(f"{seed}-*/*.pcapng.xz")
+    line = run("health", str(capture)).out
+    assert line.startswith(state)
+    assert words in line
+
+
+def test_a_firewall_that_was_opened_during_the_check_is_no_current_fault():
+    (capture,) = (TEST_DATA / "drills").glob("20415-*/*.pcapng.xz")
+    assert "does not answer" not in run("health", str(capture)).out

@@ -1,0 +1,39 @@
+"""What the kernel's routes and links show, in a network namespace that has no default route."""
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.rig.network import Network
+from tests.support.skips import needs_clusters
+
+pytestmark = needs_clusters()
+
+_INSPECT = """
+import sys
+from raft_dissect.host.inspection import with_addresses
+from raft_dissect.values import Member
+from raft_dissect.values.host import HostFacts
+
+members = tuple(Member(address, "voter") for address in sys.argv[1:])
+facts = with_addresses(HostFacts(members, own=members[0]), None)
+print([sys.argv.index(address) for address in facts.unrouted], facts.lacks_carrier)
+"""
+
+
+@pytest.mark.parametrize(("addressing", "form"), [("ipv4", "{}:9000"), ("ipv6", "[{}]:9000")])
+def test_a_blackhole_route_and_a_pulled_cable_are_told_apart(addressing, form):
+    with Network(addressing=addressing) as network:
+        network.add(1)
+
+        def run(*command):
+            return subprocess.check_output([*network.command(1), *command], text=True).strip()
+
+        inspect = sys.executable, "-c", _INSPECT, *(form.format(network.ip(host)) for host in (1, 2, 3))
+        assert run(*inspect) == "[] False"
+        run("ip", "route", "add", "blackhole", network.ip(3))
+        assert run(*inspect) == "[3] False"
+        run("ip", "route", "delete", "blackhole", network.ip(3))
+        network.partition([1], "link")
+        assert run(*inspect) == "[2, 3] True"
