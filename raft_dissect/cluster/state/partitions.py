@@ -29,7 +29,7 @@ def cut_off(facts: ClusterFacts, observers: Observers, evidence: Evidence) -> It
         # A capturing server whose own packets are lost cannot distinguish its isolation from a failure of its peers.
         is_ambiguous = (
             hub is not None
-            and hub == facts.vantage
+            and _may_be_observer(hub, facts, evidence)
             and observers.may_lose_packets(hub, _peers(hub, concurrent), fault.place, until)
         )
         is_alone = hub is not None and _is_alone(hub, concurrent, evidence)
@@ -41,6 +41,13 @@ def cut_off(facts: ClusterFacts, observers: Observers, evidence: Evidence) -> It
         if name is not None and not (is_ambiguous and name == hub) and not _is_reached(name, fault, facts, evidence):
             ended = fault.ended or _follows_another(name, fault, facts, evidence)
             yield Episode(name, attempts("link unanswered", "observer answered"), fault.place, fault.place, ended)
+
+
+def _may_be_observer(name: ServerName, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether the capture was taken at a server, or shows no traffic between members that does not involve it."""
+    if facts.vantage is not None:
+        return name == facts.vantage
+    return all(name in contact[:2] for contact in evidence.contacts)
 
 
 def _is_reached(name: ServerName, fault: LinkFault, facts: ClusterFacts, evidence: Evidence) -> bool:
