@@ -131,3 +131,10 @@ def test_one_stale_response_does_not_tie_a_moved_server_to_a_silent_spare():
     """LXD member 10.77.0.5 has moved to .105, and the leader briefly sends to the spare 10.77.0.1."""
     found = findings(TEST_DATA / "reported" / "moved-beside-spare.pcap.xz")
     assert found["server_moved"]["servers"][0] == "10.77.0.5"
+
+
+def test_a_reset_of_the_next_slow_heartbeat_is_no_exit():
+    """The virtual address fd77::4 fails over. Heartbeats are 3 s apart, but writes make them seem more frequent."""
+    found = findings(TEST_DATA / "reported" / "virtual-address-slow-timers.pcap.xz")
+    assert "server_down" not in found
+    assert "does not respond at its address" in found["server_unresponsive"]["text"]

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.causes import Episode, attempts
+from raft_dissect.cluster.timing import SLOWEST, timing
 from raft_dissect.util.addresses import is_loopback
 
 if TYPE_CHECKING:
@@ -180,7 +181,9 @@ class _Server:
             for end in link.connections.ended(since_ns, until_ns)
             if end.by_client == (link.sender == self._name) and since_ns <= end.place.time_ns <= until_ns
         ]
-        is_sudden = any(is_inbound and end.place.time_ns <= last.time_ns + wait_ns for end, is_inbound in own)
+        # The next request draws the reset. Under load, the estimate of the heartbeat interval can be too low.
+        due_ns = last.time_ns + max(wait_ns, 2 * timing(SLOWEST).heartbeat_ns)
+        is_sudden = any(is_inbound and end.place.time_ns <= due_ns for end, is_inbound in own)
         return is_sudden and all(end.is_reset for end, _ in own) and not self._closed_a_session(begun)
 
     def _closed_a_session(self, place: Place) -> bool:
@@ -224,14 +227,17 @@ class _Server:
         """Whether another host at the server's address would probably have shown.
 
         System calls show no MAC addresses, and the server's own connections fail before they reach a process. But a
-        conflict over one follower's address would not explain why there is no leader. A spare never sees a leader, so
-        only rapid attempts show that it is searching for one.
+        conflict over one follower's address would not explain why there is no leader.
         """
-        is_rapid = refusal.last.time_ns - refusal.place.time_ns <= (refusal.times - 1) * thresholds.RETRY_NS
-        is_searching = is_rapid or bool(self._evidence.links(refusal.sender))
-        last_ns = refusal.last.time_ns
-        is_hidden = self._evidence.drops.within(last_ns - self._timing.following_ns, last_ns) is not None
-        return self._evidence.sees_tcp or (is_searching and not is_hidden and not self._facts.acting_leader(last_ns))
+        return self._evidence.sees_tcp or self._lacks_leader(refusal)
+
+    def _lacks_leader(self, refusal: Unreached) -> bool:
+        """Whether the refused server had no leader. A spare never sees one, so only its rapid attempts show that."""
+        evidence, first_ns, last_ns = self._evidence, refusal.place.time_ns, refusal.last.time_ns
+        if self._facts.acting_leader(last_ns) or evidence.drops.within(last_ns - self._timing.following_ns, last_ns):
+            return False
+        is_rapid = last_ns - first_ns < (refusal.times - 1) * thresholds.RETRY_NS
+        return is_rapid or bool(evidence.raft_from(refusal.sender).within(first_ns - self._timing.campaign_ns, last_ns))
 
     def _keeps_sending(self, refusal: Place, ended: Place | None) -> bool:
         """Whether the server's host still sends to a peer on a connection that is older than a refusal.
