@@ -329,17 +329,18 @@ def _watch(
         report = builder.report(dissection, tick_ns)
         found = _conditions(report, options)
         has_doubts = any(condition.has_doubts for condition in found)
-        if passed >= (stop.in_doubt if has_doubts else stop.most):
-            if options.probe and all(each.state == "unknown" and each.leader is None for each in found):
-                _drain(capture, batches, builder)
-                break
-            return report
+        is_late = passed >= (stop.in_doubt if has_doubts else stop.most)
         is_final = not (options.seconds or options.wait or options.local or has_doubts)
         is_conclusive = worst(found) in stop.states or (
             is_final and sees_all_it_can(report, found, detected, needs_write=options.probe)
         )
-        if is_conclusive and not _is_pending(dissection, options, detected):
-            return report
+        if is_late or (is_conclusive and not _is_pending(dissection, options, detected)):
+            is_blind = all(each.state == "unknown" and each.leader is None for each in found)
+            # A recording gets the buffered packets too, and must give the same verdict.
+            if options.write is None and not (is_late and options.probe and is_blind):
+                return report
+            _drain(capture, batches, builder)
+            break
         builder.forget(tick_ns - _HISTORY_NS, dissection)
     return builder.report(dissection)
 
