@@ -147,7 +147,7 @@ class HostFacts(NamedTuple):
     unrouted: tuple[str, ...] = ()
     """The addresses of the members to which the host has no route, or only one through a link without a carrier."""
     lacks_carrier: bool = False
-    """Whether the latter holds for all of them."""
+    """Whether all of `unrouted` have a route, but through a link without a carrier."""
 
     def lasting(self) -> HostFacts:
         """Return only the member list, which a long recording repeats in each file."""

@@ -35,3 +35,8 @@ def test_the_line_points_to_the_fault(seed, state, words):
 def test_a_firewall_that_was_opened_during_the_check_is_no_current_fault():
     (capture,) = (TEST_DATA / "drills").glob("20415-*/*.pcapng.xz")
     assert "does not answer" not in run("health", str(capture)).out
+
+
+def test_a_host_without_a_route_back_is_not_said_to_have_a_firewall():
+    (capture,) = (TEST_DATA / "drills").glob("20402-*/*.pcapng.xz")
+    assert "a firewall drops" not in " ".join(run("report", str(capture)).out.split())

@@ -232,7 +232,7 @@ class _Server:
         return self._evidence.sees_tcp or self._lacks_leader(refusal)
 
     def _lacks_leader(self, refusal: Unreached) -> bool:
-        """Whether the refused server had no leader. A spare never sees one, so only its rapid attempts show that."""
+        """Whether the connecting server had no leader. A spare never sees one, so only rapid attempts show that."""
         evidence, first_ns, last_ns = self._evidence, refusal.place.time_ns, refusal.last.time_ns
         if self._facts.acting_leader(last_ns) or evidence.drops.within(last_ns - self._timing.following_ns, last_ns):
             return False

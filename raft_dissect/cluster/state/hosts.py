@@ -122,6 +122,7 @@ def _completed(facts: ClusterFacts, views: tuple[HostView, ...]) -> ClusterFacts
         list_mismatch=facts.list_mismatch if facts.list_mismatch and facts.list_mismatch.unlisted else None,
     )
     for view in views:
+        facts = _without_unrouted_links(facts, view)
         if is_unreachable(facts, view):
             facts = _without_blame(facts, view)
     for view in views:
@@ -335,6 +336,13 @@ def _rosters(facts: ClusterFacts, place: Place) -> tuple[Roster, ...]:
         return facts.rosters
     sent = [roster for roster in facts.rosters if roster.place is not None]
     return roster_of(facts.listed, None), *sent, *([roster_of(facts.listed, place)] if sent else [])
+
+
+def _without_unrouted_links(facts: ClusterFacts, view: HostView) -> ClusterFacts:
+    """Drop the link faults that a missing route explains. A host that cannot respond looks as if it had a firewall."""
+    unrouted = [{view.server, peer} for peer in view.unrouted]
+    faults = (fault for fault in facts.link_faults if fault.ended or {fault.sender, fault.receiver} not in unrouted)
+    return facts._replace(link_faults=tuple(faults))
 
 
 def _without_blame(facts: ClusterFacts, view: HostView) -> ClusterFacts:
