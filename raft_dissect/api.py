@@ -146,7 +146,7 @@ def _events(dissection: Dissection) -> Iterator[ClusterEvent]:
     for batch, tick_ns in dissection.beats(TICK_NS, together=True):
         for _, found in following.take(batch, tick_ns):
             yield from found
-    yield from watch.poll(dissection.statistics.last_ns or 0, is_last=True)
+    yield from watch.poll(dissection.end_ns, is_last=True)
 
 
 def statements(

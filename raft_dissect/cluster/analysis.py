@@ -56,6 +56,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from raft_dissect.cluster.facts import LeaderUnknownCause, PathFact, ServerName
+    from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.cluster.leadership.leader_term import LeaderTerm
     from raft_dissect.cluster.leadership.timeouts import ElectionTimeout
     from raft_dissect.cluster.servers.registry import Server
@@ -82,6 +83,8 @@ class Analysis:
 
     def __init__(self) -> None:
         self.servers = Servers()
+        self.directory = self.servers.directory
+        self.inspected: Inspected | None = None
         self.change_count = 0
         """Number of events that may have changed the facts. Steady-state messages are not counted."""
         self.terms = Terms()
@@ -326,7 +329,7 @@ class Analysis:
         evidence = self._evidence(end_ns, facts.timing)
         if counted:
             facts = with_writes(facts, evidence, progresses)
-        return concluded(facts, evidence, [gap for gap, _ in gaps], since_ns)
+        return concluded(facts, evidence, [gap for gap, _ in gaps], self.inspected, since_ns)
 
     def _may_be_retransmitted(self, leader_term: LeaderTerm, unreached: Sequence[Unreached], end_ns: int) -> bool:
         """Whether a leadership may have ended before the capture: it shows as one unanswered packet per follower.

@@ -90,7 +90,7 @@ def _polls(
             if events or (folding is not None and now_ns >= folding.due_ns()):
                 yield events, now_ns, False
     run.names.learn_from(clusters.present())
-    yield watch.poll(run.end_ns, is_last=True), run.end_ns, True
+    yield watch.poll(run.dissection.end_ns, is_last=True), run.dissection.end_ns, True
 
 
 class _EventFilter:

@@ -51,7 +51,7 @@ def missing_servers(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _has_other_finding(facts: ClusterFacts, absence: Absence) -> bool:
-    if absence.evidence in ("host", "probe"):
+    if absence.is_direct:
         return True
     if absence.kind == "down":
         return absence.ended is not None and seconds_of(facts, absence) < RESTART_SECONDS

@@ -347,6 +347,12 @@ class Dissection:
             observations.clients.take_records(observations.records)
             observations.records.clear()
 
+    @property
+    def end_ns(self) -> int:
+        """The time of the latest packet, drop or inspection, in nanoseconds since the epoch; 0 before the first."""
+        ends = (*(found.place for found in self.inspections.values()), *self.observations.drops.edges[-1:])
+        return max([self.statistics.last_ns or 0, *(place.time_ns for place in ends)])
+
     def _feed(self, item: Item) -> MessageBatch:
         engine = self._engine
         if isinstance(item, Undecrypted):

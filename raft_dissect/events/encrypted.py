@@ -5,13 +5,16 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.encrypted.discovery import EncryptedClusters
+from raft_dissect.cluster.inspected import current
 from raft_dissect.events.pace import is_remark
 from raft_dissect.observed.activity import OVERDUE_NS
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
-    from raft_dissect.cluster.encrypted.analysis import EncryptedAnalysis
+    from raft_dissect.cluster.encrypted.discovery import Unreadable
     from raft_dissect.cluster.facts import ClusterFacts
+    from raft_dissect.cluster.inspected import Inspected
+    from raft_dissect.cluster.network.reach import Reachability
     from raft_dissect.dissection import Dissection
     from raft_dissect.observed.activity import Activity
     from raft_dissect.values.batches import MessageBatch
@@ -36,7 +39,7 @@ class Estimates:
         self._observations = dissection.observations
         self._heartbeats = dissection.observations.heartbeats
         self._found = EncryptedClusters()
-        self.facts: dict[EncryptedAnalysis, ClusterFacts] = {}
+        self.facts: dict[Unreadable, ClusterFacts] = {}
         """The result of the latest `update`."""
         self._updated_ns = 0
         self._changes = 0, 0
@@ -61,8 +64,17 @@ class Estimates:
 
     def update(self, now_ns: int) -> None:
         """Find the clusters, and their facts at `now_ns`."""
-        present = self._found.present(self._observations, self._dissection.encrypted, now_ns)
+        inspected = self.inspected(self._found.reach, now_ns)
+        present = self._found.present(self._observations, self._dissection.encrypted, inspected, now_ns)
         self.facts, self._updated_ns = {analysis: analysis.facts(now_ns) for analysis in present}, now_ns
+
+    def inspected(self, reach: Reachability, now_ns: int) -> Inspected | None:
+        """Return the inspections of the hosts that are being watched. A single one would not show a fault's end."""
+        if not self._dissection.inspections:
+            return None
+        latest = self._dissection.inspections.values()
+        watched = (found for found in latest if found.first != found.place or found.place.time_ns >= now_ns)
+        return current(watched, self._observations, reach, now_ns)
 
     def refresh(self, now_ns: int) -> None:
         """Update the facts for a display once a second, even when no poll is due."""

@@ -90,6 +90,10 @@ def _catch_up_ended(fact: CatchUp) -> str:
 
 
 def _missing(fact: Absence) -> str:
+    if fact.evidence == "host":
+        return "{server} is not running" if fact.kind == "down" else "{server} is paused"
+    if fact.evidence == "probe":
+        return "{server} refuses connections" if fact.kind == "down" else "{server} does not respond to probes"
     return {
         "down": "{server} is down: host reachable, process not running",
         "gone": "{server} is unreachable: its host sends no TCP ACKs",

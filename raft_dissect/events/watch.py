@@ -6,6 +6,7 @@ from bisect import bisect_left
 from operator import attrgetter
 from typing import TYPE_CHECKING, Protocol
 
+from raft_dissect.cluster.inspected import assign
 from raft_dissect.events.certain import Horizon, begun_snapshot, certain_events
 from raft_dissect.events.encrypted import Estimates
 from raft_dissect.events.finished import EmittedFacts
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Sequence
 
     from raft_dissect.cluster import Analysis
-    from raft_dissect.cluster.encrypted.analysis import EncryptedAnalysis
+    from raft_dissect.cluster.encrypted.discovery import Unreadable
     from raft_dissect.cluster.facts import ClusterFacts
     from raft_dissect.diagnosis import Finding
     from raft_dissect.dissection import Dissection
@@ -126,12 +127,12 @@ class Watch:
         self._emitted: dict[tuple[object, ...], int] = {}
         self._endings: Endings = {}
         self._clusters: dict[Analysis, _ClusterState] = {}
-        self._gates: dict[Analysis | EncryptedAnalysis, Gate] = {}
+        self._gates: dict[Analysis | Unreadable, Gate] = {}
         self._present: Sequence[Analysis] = ()
         """The clusters of the latest poll."""
         self._orphans: list[Gate] = []
         """The gates of clusters that are no longer present, until another cluster adopts their verdicts."""
-        self._leader_ns: dict[EncryptedAnalysis, int] = {}
+        self._leader_ns: dict[Unreadable, int] = {}
         """When the last emitted leadership of each estimated cluster began."""
         self._waiting: list[ClusterEvent] = []
         self._gaps: dict[tuple[str, int | None], int] = {}
@@ -224,13 +225,8 @@ class Watch:
 
         `arriving` holds the messages that are still being received. `is_last` marks the end of the capture.
         """
-        analyses = self._analyses.present()
+        analyses = self._readable(now_ns)
         is_steady, has_waiting = self._pace.is_steady(now_ns), bool(self._waiting)
-        if analyses and analyses != self._present:
-            self._retire(analyses)
-            if self.estimated is not None:
-                self.estimated.stop()
-        self._present = tuple(analyses)
         for number, analysis in enumerate(analyses):
             state = self._clusters.get(analysis) or self._clusters.setdefault(analysis, _ClusterState(analysis, now_ns))
             if len(analyses) > 1 and now_ns - state.since_ns < _JOINING_NS:
@@ -252,13 +248,27 @@ class Watch:
             state.polled_ns, state.is_diagnosed = now_ns, False
         self._waiting += self._diagnose(analyses, now_ns, is_last=is_last)
         for arrival in arriving:
-            self._arriving(arrival.message, analyses)
+            self._arriving(arrival.message, self._analyses.present())
         if now_ns - self._forgot_ns >= _FORGET_NS:
             self._forget(now_ns)
         found, self._waiting = sorted(self._waiting, key=_place_of), []
         return found
 
-    def _gate(self, analysis: Analysis | EncryptedAnalysis, facts: ClusterFacts) -> Gate:
+    def _readable(self, now_ns: int) -> Sequence[Analysis]:
+        """Return the clusters to poll. As in a report, the estimates apply until a whole message has been read."""
+        analyses = self._analyses.present()
+        if not self._present and not any(analysis.flows for analysis in analyses):
+            return ()
+        if analyses != self._present:
+            self._retire(analyses)
+            if self.estimated is not None:
+                self.estimated.stop()
+        self._present = tuple(analyses)
+        if self.estimated is not None:
+            assign(self.estimated.inspected(analyses[0].reach, now_ns), analyses)
+        return analyses
+
+    def _gate(self, analysis: Analysis | Unreadable, facts: ClusterFacts) -> Gate:
         """Return a cluster's gate, with its verdicts keyed by the present names of the members."""
         from raft_dissect.events.gate import Gate  # imported lazily: `messages` does not need the diagnosis
 
@@ -266,7 +276,7 @@ class Watch:
         self._orphans = gate.follow(facts, self._orphans)
         return gate
 
-    def _retire(self, present: Collection[Analysis | EncryptedAnalysis]) -> None:
+    def _retire(self, present: Collection[Analysis | Unreadable]) -> None:
         """Drop the clusters that have been merged or have become readable. Their open verdicts must still end."""
         for analysis in [analysis for analysis in self._gates if analysis not in present]:
             self._orphans = [*self._orphans[1 - _MAX_ORPHANS :], self._gates.pop(analysis)]
@@ -326,12 +336,12 @@ class Watch:
             return NEVER_NS
         if state.is_only_churn and not gate.is_holding:  # while it lasts, the periodic review suffices
             return max(gate.due_ns, state.polled_ns + 2 * MAX_DELAY_NS)
-        if not state.is_diagnosed or gate.is_pending:
+        if not state.is_diagnosed or gate.is_pending or analysis.inspected:
             return gate.due_ns
         changed_ns = self._clients.changed_ns
         return max(gate.due_ns, changed_ns + 1) if changed_ns >= state.diagnosed_ns else NEVER_NS
 
-    def root_causes(self, analysis: Analysis | EncryptedAnalysis) -> Sequence[Finding]:
+    def root_causes(self, analysis: Analysis | Unreadable) -> Sequence[Finding]:
         """Return the root causes in a cluster at the last poll."""
         gate = self._gates.get(analysis)
         return () if gate is None else gate.root_causes

@@ -7,23 +7,15 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.cluster.encrypted.discovery import EncryptedClusters
-from raft_dissect.cluster.network.evidence import Evidence, topology
-from raft_dissect.cluster.servers.directory import Directory, hosts_of
-from raft_dissect.cluster.state.hosts import with_disconnected, with_hosts
-from raft_dissect.cluster.state.writes import with_host_doubts, with_writes
+from raft_dissect.cluster.inspected import ListedAnalysis, assign, current
 from raft_dissect.content.writes import Samples
 from raft_dissect.diagnosis import diagnose
 from raft_dissect.diagnosis.causes import flattened
 from raft_dissect.results.model import MAX_DIAGNOSTICS, CaptureFacts, Report
-from raft_dissect.util.addresses import port_number
-from raft_dissect.values import Diagnostic, Endpoint, Place
+from raft_dissect.values import Diagnostic
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from raft_dissect.cluster.facts import ClusterFacts, Unreached
     from raft_dissect.dissection import Dissection
-    from raft_dissect.observed.observations import Observations
     from raft_dissect.values.batches import MessageBatch
 
 
@@ -89,21 +81,20 @@ class ReportBuilder:
             dissection.wrappers(),
             tuple(dissection.ports or ()),
         )
-        inspections = dissection.inspections.values()
-        # If the capture ends with dropped packets, its last packet does not show the final state.
-        ends = (*(found.place for found in inspections), *dissection.observations.drops.edges[-1:])
-        end_ns = now_ns or max([statistics.last_ns or 0, *(place.time_ns for place in ends)])
-        analysed = [(analysis, analysis.facts(end_ns)) for analysis in self._clusters.present()]
-        read = [(analysis, facts) for analysis, facts in analysed if facts is not None]
-        clusters = tuple(facts._replace(writes=self._writes.facts(analysis)) for analysis, facts in read)
-        unread = [] if read else self._estimated.present(dissection.observations, dissection.encrypted, end_ns)
+        observations, end_ns = dissection.observations, now_ns or dissection.end_ns
+        inspected = current(dissection.inspections.values(), observations, self._estimated.reach, end_ns)
+        read = [analysis for analysis in self._clusters.present() if analysis.flows]
+        unread = [] if read else self._estimated.present(observations, dissection.encrypted, inspected, end_ns)
+        if read and not assign(inspected, read) and inspected is not None:
+            unread = [ListedAnalysis(inspected)]
+        clusters = tuple(
+            facts._replace(writes=self._writes.facts(analysis))
+            for analysis in read
+            if (facts := analysis.facts(end_ns))
+        )
         estimated = tuple(analysis.facts(end_ns) for analysis in unread)
-        observed_by = [analysis.evidence(end_ns) for analysis, _ in read]
+        observed_by = [analysis.evidence(end_ns) for analysis in read]
         observed_by += [analysis.evidence(end_ns) for analysis in unread]
-        unreached = self._estimated.unreached()
-        if inspections:
-            kept, observed_by = _inspected((*clusters, *estimated), observed_by, dissection, unreached, end_ns)
-            clusters, estimated = tuple(filter(None, kept[: len(read)])), tuple(filter(None, kept[len(read) :]))
         found = diagnose(
             clusters,
             clocks=dissection.capture.clocks if dissection.capture is not None else (),
@@ -113,32 +104,4 @@ class ReportBuilder:
             observed_by=observed_by,
         )
         sealed = () if read else dissection.sealed()
-        return Report(capture, clusters, flattened(found), sealed, unreached, estimated)
-
-
-def _inspected(
-    clusters: Sequence[ClusterFacts],
-    observed_by: Sequence[Evidence],
-    dissection: Dissection,
-    unreached: Sequence[Unreached],
-    end_ns: int,
-) -> tuple[list[ClusterFacts | None], list[Evidence]]:
-    """Return the result of `with_hosts` with the doubts that remain, and the evidence of the remaining clusters."""
-    observations, directories = dissection.observations, [evidence.directory for evidence in observed_by]
-    kept = [*with_hosts(clusters, directories, dissection.inspections.values(), observations, unreached, end_ns)]
-    added = kept[-1] if len(kept) > len(clusters) else None
-    if added is not None and added.current_leader is not None:  # a sole voter has clients, but no Raft traffic
-        observed_by = [*observed_by, _without_raft(added, observations, end_ns)]
-        kept[-1] = with_writes(added, observed_by[-1], ())
-    for number, (facts, evidence) in enumerate(zip(kept, observed_by, strict=False)):
-        kept[number] = facts and with_disconnected(with_host_doubts(facts, evidence), evidence)
-    return kept, [evidence for evidence, facts in zip(observed_by, kept, strict=False) if facts]
-
-
-def _without_raft(facts: ClusterFacts, observations: Observations, end_ns: int) -> Evidence:
-    """Return the evidence of a cluster that is known only from its member list."""
-    directory = Directory()
-    for name, member in facts.listed:
-        for host in hosts_of(member) if (port := port_number(member.address)) else ():
-            directory.listens(name, str(Endpoint(host, port or 0)))
-    return Evidence(observations, topology((), directory), Place(end_ns, 0), facts.timing, lambda *_: False)
+        return Report(capture, clusters, flattened(found), sealed, self._estimated.reach.by_address(), estimated)

@@ -27,7 +27,14 @@ def test_scenario(title):
 
 
 def test_silence_never_convicts_a_peer_unless_the_observer_is_reached():
-    responses = {"port refused", "port reset", "process closed", "process exited", "process unanswered"}
+    responses = {
+        "port refused",
+        "port reset",
+        "process closed",
+        "process exited",
+        "process paused",
+        "process unanswered",
+    }
     others = set(get_args(Attempt)) - responses - {"observer answered", "address rebound"}
     for size in range(len(others) + 1):
         for observed in combinations(others, size):

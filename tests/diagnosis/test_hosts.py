@@ -580,3 +580,18 @@ def test_a_missing_route_is_ignored_while_that_member_keeps_responding(capture):
 def test_a_missing_route_to_a_spare_does_not_degrade_the_cluster(capture):
     done = run("health", capture(host(1, (*THREE, "spare"), unrouted=(address(4),)), LEADING))
     assert (done.code, "server node1 has no route to server node4" in done.out) == (0, True)
+
+
+def _begun(file):
+    return [event["kind"] for event in run("events", "--json", file).records if event["event"] == "finding_begun"]
+
+
+def test_events_report_a_fault_that_only_the_host_shows(capture):
+    assert _begun(capture(host(2, free_bytes=0), FOLLOWING)) == ["storage_unwritable"]
+    assert _begun(capture(host(2, process=None))) == ["not_running"]
+
+
+def test_events_do_not_prolong_what_one_inspection_saw_at_the_start(tmp_path):
+    starting, path = host(2, process=RUNNING._replace(is_listening=False)), tmp_path / "live.pcapng"
+    path.write_bytes(b"".join(pcapng_file([inspected(starting), *FOLLOWING], 1)))
+    assert _begun(str(path)) == []

@@ -40,3 +40,18 @@ def test_a_firewall_that_was_opened_during_the_check_is_no_current_fault():
 def test_a_host_without_a_route_back_is_not_said_to_have_a_firewall():
     (capture,) = (TEST_DATA / "drills").glob("20402-*/*.pcapng.xz")
     assert "a firewall drops" not in " ".join(run("report", str(capture)).out.split())
+
+
+@pytest.mark.parametrize(
+    ("seed", "kind"),
+    [
+        pytest.param(20402, "no_route", id="the host shows the cause"),
+        pytest.param(20446, "large_packets_lost", id="a Raft stream has no complete message"),
+    ],
+)
+def test_events_name_the_cause_that_the_report_names(seed, kind):
+    (capture,) = (TEST_DATA / "drills").glob(f"{seed}-*/*.pcapng.xz")
+    events = run("events", "--json", str(capture)).records
+    kinds = {event["kind"] for event in events if event["event"] == "finding_begun"}
+    assert kind in kinds
+    assert "firewall" not in kinds

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.encrypted.discovery import EncryptedClusters
     from raft_dissect.cluster.facts import Backlog, LeaderlessEnd, ServerName
+    from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.observed.observations import Observations
     from raft_dissect.tls.estimates.links import EncryptedLink
     from raft_dissect.tls.estimates.traffic import EncryptedTraffic
@@ -42,10 +43,11 @@ class EncryptedAnalysis:
         self._observations = observations
         self.hosts: set[str] = set()
         self.ports: set[int] = set()
-        self._directory = Directory()
+        self.directory = Directory()
+        self.inspected: Inspected | None = None
         self._links: list[EncryptedLink] = []
         self._transfers: list[Backlog] = []
-        self._is_confirmed = False
+        self.is_confirmed = False
         self._interval_ns: int | None = None
         self._timeout_seconds = DQLITE
 
@@ -59,7 +61,7 @@ class EncryptedAnalysis:
         is_confirmed: bool,
     ) -> None:
         """Set the cluster's current hosts and ports, and the bulk `transfers` found in the capture."""
-        self.hosts, self.ports, self._is_confirmed = hosts, ports, is_confirmed
+        self.hosts, self.ports, self.is_confirmed = hosts, ports, is_confirmed
         links = () if traffic is None else traffic.attributed()
         self._links = [link for link in links if link.sender in hosts and link.receiver.port in ports]
         self._interval_ns, _ = heartbeat(self._links)
@@ -73,14 +75,14 @@ class EncryptedAnalysis:
         if not is_confirmed:  # without Raft traffic, leader discovery requests reveal the other members
             routes = self._observations.all_routes()
             self.hosts |= {split(to)[0] for client, to, _ in routes if client in hosts and int(split(to)[1]) in ports}
-        self._directory = _directory(self.hosts, ports, self._links)
+        self.directory = _directory(self.hosts, ports, self._links)
 
     def evidence(self, end_ns: int) -> Evidence:
         """Return the observations of this cluster up to the given time, in nanoseconds since the epoch."""
         links = (RaftLink(link.sender, link.receiver.host, link.connections) for link in self._links)
         return Evidence(
             self._observations,
-            topology(links, self._directory),
+            topology(links, self.directory),
             Place(end_ns, 0),
             self._timing,
             self._is_bulk,
@@ -90,7 +92,7 @@ class EncryptedAnalysis:
         """Return the facts at `end_ns`. With `since_ns`, faults that ended long before that time may be omitted."""
         evidence = self.evidence(end_ns)
         leaderships = self._prolonged(tuple(self._leaderships(end_ns)), evidence.end)
-        tried = partial(self._directory.tried, self._observations)
+        tried = partial(self.directory.tried, self._observations)
         unreached = self._clusters.reach.facts(tried)
         first_ns = self._observations.first_ns or min((lost.place.time_ns for lost in unreached), default=end_ns)
         gaps = list(_gaps(leaderships, Place(first_ns, 0), evidence.end))
@@ -107,10 +109,10 @@ class EncryptedAnalysis:
             end=evidence.end,
             election_timeout_seconds=self._timeout_seconds,
             estimated=True,
-            confirmed=self._is_confirmed,
+            confirmed=self.is_confirmed,
         )
         facts = with_estimated_writes(facts, evidence, self._links)
-        return concluded(facts, evidence, gaps, since_ns)
+        return concluded(facts, evidence, gaps, self.inspected, since_ns)
 
     @property
     def _timing(self) -> Timing:
@@ -121,7 +123,7 @@ class EncryptedAnalysis:
         return any(link.last.time_ns - link.last_turn_ns > self._timing.following_ns for link in links)
 
     def _leaderships(self, end_ns: int) -> Iterator[Leadership]:
-        for leader in leaders(self._links, self._interval_ns) if self._is_confirmed else ():
+        for leader in leaders(self._links, self._interval_ns) if self.is_confirmed else ():
             is_current = end_ns - leader.last.time_ns <= self._timing.following_ns
             yield Leadership(
                 0, leader.leader.host, leader.first, leader.last, "capture_end" if is_current else "unknown"
@@ -152,7 +154,7 @@ class EncryptedAnalysis:
         for transfer in self._transfers:
             if transfer.leader == host:
                 first, last = first or transfer.place, evidence.end
-        addresses = tuple(self._directory.addresses(host)) if not links or evidence.routes(host) else ()
+        addresses = tuple(self.directory.addresses(host)) if not links or evidence.routes(host) else ()
         return ServerFact(host, addresses, (), "unknown", "", first, last, host=links[0].source if links else host)
 
     def _responses(self, host: str, evidence: Evidence) -> LifeSigns:

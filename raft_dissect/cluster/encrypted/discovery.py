@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.inspected import ListedAnalysis, assign
 from raft_dissect.cluster.network.reach import Reachability
 from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.thresholds import LOSSY_STALL_NS, MIN_REFUSALS
@@ -13,13 +14,16 @@ from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint, HostNotice, ProcessEvent, TransportEvent
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.encrypted.analysis import EncryptedAnalysis
-    from raft_dissect.cluster.facts import Backlog, Unreached
+    from raft_dissect.cluster.facts import Backlog
+    from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.observed.observations import Observations
     from raft_dissect.tls.estimates.traffic import EncryptedTraffic
     from raft_dissect.values.batches import MessageBatch
+
+    Unreadable = EncryptedAnalysis | ListedAnalysis
 
 _WELL_KNOWN = 1024
 """Ports below this belong to other services."""
@@ -41,6 +45,7 @@ class EncryptedClusters:
         self.changes = 0
         """The number of failed connection attempts."""
         self._known: list[EncryptedAnalysis] = []
+        self._from_list: ListedAnalysis | None = None
 
     def feed(self, batch: MessageBatch) -> None:
         """Record the transport, ARP, ICMP and process events of a batch."""
@@ -55,14 +60,21 @@ class EncryptedClusters:
                 continue
             self.changes += 1
 
-    def unreached(self) -> tuple[Unreached, ...]:
-        """Return the failed attempts by host and address."""
-        return self.reach.facts(lambda host, port: host if port is None else str(Endpoint(host, port)))
-
     def present(
+        self, observations: Observations, traffic: EncryptedTraffic | None, inspected: Inspected | None, end_ns: int
+    ) -> Sequence[Unreadable]:
+        """Return the clusters at `end_ns`. A host that names its cluster makes guesses from failures unnecessary."""
+        found = self._in_packets(observations, traffic, end_ns)
+        if assign(inspected, found) or inspected is None:
+            return found
+        self._from_list = self._from_list or ListedAnalysis(inspected)
+        self._from_list.inspected = inspected
+        return [*(analysis for analysis in found if analysis.is_confirmed), self._from_list]
+
+    def _in_packets(
         self, observations: Observations, traffic: EncryptedTraffic | None, end_ns: int
     ) -> list[EncryptedAnalysis]:
-        """Return the clusters at `end_ns`. A cluster keeps its object identity when it gains hosts or is confirmed."""
+        """A cluster keeps its object identity when it gains hosts or is confirmed."""
         groups = [] if traffic is None else traffic.groups()
         found = [
             (
@@ -128,7 +140,7 @@ class EncryptedClusters:
         members = () if observations.supplied_members is None else observations.supplied_members.members
         ports = {host: split(member.address)[1] for member in members for host in hosts_of(member)}
         hosts: set[str] = set()
-        for attempt in self.unreached() if ports else ():
+        for attempt in self.reach.by_address() if ports else ():
             ends = {str(attempt.sender), split(attempt.address)[0]}
             if len(ends & ports.keys()) == 2 and attempt.ended is None and attempt.times > 1:
                 hosts |= ends
@@ -140,7 +152,9 @@ class EncryptedClusters:
 
         Members search for a leader in this way after the hosts of the voters have vanished.
         """
-        askers = {lost.sender for lost in self.unreached() if lost.kind == "unresolved" and lost.times > MIN_REFUSALS}
+        askers = {
+            lost.sender for lost in self.reach.by_address() if lost.kind == "unresolved" and lost.times > MIN_REFUSALS
+        }
         hosts: dict[int, set[str]] = {}
         for client, address, route in observations.all_routes() if len(askers) > 1 else ():
             host, port = split(address)
@@ -159,14 +173,14 @@ class EncryptedClusters:
                 attempt.address,
                 attempt.times * (_REJECTION_WEIGHT if attempt.kind == "rejected" else 1),
             )
-            for attempt in self.unreached()
+            for attempt in self.reach.by_address()
             if attempt.kind not in ("unresolved", "too_big")
             and (attempt.kind != "unacknowledged" or attempt.address in observations.routes)  # not to a client's port
             and attempt.ended is None
             and attempt.last.time_ns - attempt.place.time_ns >= SECOND_NS
         ]
         # Between peers, one rejection is enough.
-        rejected = ((str(lost.sender), lost.address) for lost in self.unreached() if lost.kind == "rejected")
+        rejected = ((str(lost.sender), lost.address) for lost in self.reach.by_address() if lost.kind == "rejected")
         found += [(*route, _MANY_ATTEMPTS) for route in rejected if _is_mutual(*route, observations)]
         for client, address, route in observations.all_routes() if observations.sees_tls_hellos else ():
             found += [(client, address, len(timeline.intervals())) for timeline in route.timelines("stalled")]

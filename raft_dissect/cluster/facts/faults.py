@@ -62,6 +62,11 @@ class Absence(NamedTuple):
         return not (self.ended or self.unwatched or self.evidence == "isolated")
 
     @property
+    def is_direct(self) -> bool:
+        """Whether a host or a probe shows it. The absence may then be much older than `begun`."""
+        return self.evidence in ("host", "probe")
+
+    @property
     def is_vague(self) -> bool:
         """Whether no cause is confirmed, so that a probe can add to it."""
         return self.kind == "unresponsive" and self.causes != ("address_changed",)

@@ -161,6 +161,10 @@ class Reachability:
             sorted([failure for _, signs in self._named.values() for failure in signs], key=attrgetter("place"))
         )
 
+    def by_address(self) -> tuple[Unreached, ...]:
+        """Like `facts`, for all hosts: the sender is a host, and the receiver an address."""
+        return self.facts(lambda host, port: host if port is None else str(Endpoint(host, port)))
+
     def unresolved(self, server_at: Callable[[str, int | None], ServerName | None]) -> tuple[Unreached, ...]:
         """Return the persistent, unanswered neighbour requests of servers for hosts that are not known as servers."""
         return tuple(

@@ -6,13 +6,14 @@ An episode is a period in which attempts to reach a server failed. Each layer re
 - the host: no packet, despite TCP retransmissions or neighbour requests.
 - the link: it is blocked between the server and its leader (`partitions.py`), or TLS fails on it (`handshakes.py`).
 - Raft: requests remain unanswered (`silent.py`).
+- the inspection of its host, and probes (`hosts.py`). They show the present state, but not when it began.
 
 The table in `causes.py` turns each episode into an absence. Where two overlap, the one listed first takes precedence.
 """
 
 from __future__ import annotations
 
-from functools import partial
+from functools import partial, reduce
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
@@ -20,6 +21,7 @@ from raft_dissect.cluster.facts import Absence
 from raft_dissect.cluster.state.causes import Episode, attempts, verdict
 from raft_dissect.cluster.state.down import closed_port, stopped
 from raft_dissect.cluster.state.handshakes import locked_out
+from raft_dissect.cluster.state.hosts import inspected, refuses_while_running
 from raft_dissect.cluster.state.links import is_lossy
 from raft_dissect.cluster.state.observer import Observers
 from raft_dissect.cluster.state.partitions import cut_off
@@ -49,7 +51,7 @@ def absences(facts: ClusterFacts, outages: Sequence[Outage], evidence: Evidence,
 
     Absences that ended before `since_ns` may be omitted.
     """
-    observers = Observers(outages, facts.rebindings, evidence)
+    observers = Observers(outages, facts, evidence)
     on_links = [*locked_out(facts, evidence), *cut_off(facts, observers, evidence)]
     by_end: dict[ServerName, list[Outage]] = {}
     for outage in outages:
@@ -58,9 +60,12 @@ def absences(facts: ClusterFacts, outages: Sequence[Outage], evidence: Evidence,
     refusing = {failure.receiver for failure in facts.unreached if failure.kind == "refused"}
     found: list[Absence] = []
     for name in dict.fromkeys((*_suspects(facts, evidence), *(episode.server for episode in on_links))):
-        judged = partial(_judged, observers, closed_port(name, evidence) if name in refusing else None, evidence.end)
+        closed = closed_port(name, evidence) if name in refusing else None
+        closed = closed or (evidence.end if refuses_while_running(facts, name) else None)
+        judged = partial(_judged, observers, closed, evidence.end)
         inferred = _from_silence(name, by_end.get(name, ()), on_links, facts, evidence, since_ns)
-        found += _layered(judged(stopped(facts, name, evidence, since_ns)), map(judged, inferred), facts, evidence.end)
+        own = _layered(judged(stopped(facts, name, evidence, since_ns)), map(judged, inferred), facts, evidence.end)
+        found += reduce(_continued, judged(inspected(facts, name)), own)
     return tuple(sorted(found, key=lambda absence: absence.begun))
 
 
@@ -97,10 +102,19 @@ def _layered(
     return found
 
 
+def _continued(earlier: list[Absence], present: Absence) -> list[Absence]:
+    """Join a server's present state to its ongoing absence, which gives the start. A probe only adds to a vague one."""
+    ongoing = [absence for absence in earlier if absence.ended is None]
+    if present.evidence == "probe" and not all(absence.is_vague or absence.unwatched for absence in ongoing):
+        return earlier
+    begun = min(absence.begun for absence in (*ongoing, present))
+    return [*(absence for absence in earlier if absence.ended), present._replace(begun=begun)]
+
+
 def _judged(observers: Observers, closed: Place | None, end: Place, episodes: Iterable[Episode]) -> Iterator[Absence]:
     """Complete the observations of one server's episodes. `closed` is the time since which it has not listened."""
     for episode in episodes:
-        is_closed = closed is not None and episode.overlaps(closed, end)
+        is_closed = closed is not None and episode.overlaps(closed, end) and episode.evidence != "host"
         observed = observers.observe(episode.observing("port refused", "process answered") if is_closed else episode)
         if observed is not None and (absence := _absence(observed)):
             yield absence
@@ -111,7 +125,7 @@ def _absence(episode: Episode) -> Absence | None:
     cause, remaining = verdict(episode.attempts)
     name, _, place, begun, ended, shown, reached, unwatched = episode
     # A server without a listener can still follow its leader on the connections that it has.
-    if cause == "observer_at_fault" or (cause == "not_listening" and shown in ("refused", "closed")):
+    if cause == "observer_at_fault" or (cause == "not_listening" and shown in ("refused", "closed", "probe")):
         return None
     if cause is None:
         shown = "isolated" if "observer_at_fault" in remaining else shown
@@ -124,6 +138,7 @@ def _absence(episode: Episode) -> Absence | None:
 def _suspects(facts: ClusterFacts, evidence: Evidence) -> list[ServerName]:
     names = [server.name for server in facts.servers]
     names += [failure.receiver for failure in facts.unreached]
+    names += [view.server for view in facts.hosts if view.server is not None]
     if evidence.sees_tls_hellos:
         names += [listener for _, listener, route in evidence.contacts if route.timelines("stalled")]
     return [name for name in dict.fromkeys(names) if name not in facts.former_names]

@@ -27,10 +27,12 @@ Attempt = Literal[
     "process unanswered",
     "process closed",
     "process exited",
+    "process paused",
     "raft answered",
     "raft unanswered",
     "observer answered",
     "observer rebound",
+    "observer unreachable",
 ]
 """A layer and its outcome during an episode. The observer is the server that made the attempts.
 
@@ -39,9 +41,11 @@ Attempt = Literal[
 - `host`: it sent packets; or it ignored retransmissions and neighbour requests.
 - `link`: the requests were delivered; or segments were lost while the host was up.
 - `port`: a SYN was answered with RST; or the connections of a working server were all reset, and none was closed.
-- `process`: it sent payload; it left its socket unread; it closed all its connections; or it was traced and exited.
+- `process`: it sent payload; it left its socket unread; it closed all its connections; a trace or its host shows that
+  it has exited; or its host shows that it is stopped or frozen.
 - `raft`: it sent other Raft messages; or it left requests without a response.
 - `observer answered`: other hosts reached the observer, so a response would have reached it too.
+- `observer unreachable`: its own host shows that no peer can connect to it.
 """
 
 
@@ -78,10 +82,12 @@ class _Row(NamedTuple):
     """Any one of these combinations proves it."""
 
 
-_STOPPED = attempts("address refused", "port refused", "process closed", "process exited")
+STOPPED = attempts("address refused", "port refused", "process closed", "process exited")
 """The host itself sends these, on a connection that it shares with the observer."""
 _CAUSES: dict[Cause, _Row] = {
-    "observer_at_fault": _Row(_STOPPED | {"observer answered"}, (attempts("observer rebound"),)),
+    "observer_at_fault": _Row(
+        STOPPED | {"observer answered"}, (attempts("observer rebound"), attempts("observer unreachable"))
+    ),
     "address_changed": _Row(attempts("process exited"), (attempts("address rebound"), attempts("port reset"))),
     "process_down": _Row(
         attempts("process answered", "process unanswered", "raft answered", "link answered"),
@@ -91,14 +97,18 @@ _CAUSES: dict[Cause, _Row] = {
         attempts("host unanswered", "process exited"), (attempts("port refused", "process answered"),)
     ),
     "process_hung": _Row(
-        _STOPPED | {"host unanswered", "link unanswered", "raft answered"},
-        (attempts("process unanswered"), attempts("raft unanswered", "link answered", "observer answered")),
+        STOPPED | {"host unanswered", "link unanswered", "raft answered"},
+        (
+            attempts("process paused"),
+            attempts("process unanswered"),
+            attempts("raft unanswered", "link answered", "observer answered"),
+        ),
     ),
     "host_gone": _Row(
-        _STOPPED | {"host answered", "link answered", "link unanswered", "process unanswered", "raft answered"},
+        STOPPED | {"host answered", "link answered", "link unanswered", "process unanswered", "raft answered"},
         (attempts("host unanswered", "observer answered"),),
     ),
-    "link_blocked": _Row(_STOPPED | {"link answered"}, (attempts("link unanswered", "observer answered"),)),
+    "link_blocked": _Row(STOPPED | {"link answered"}, (attempts("link unanswered", "observer answered"),)),
 }
 """The first confirmed cause is the verdict: a wrong address makes all later observations misleading."""
 

@@ -8,21 +8,28 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.absences import absences
 from raft_dissect.cluster.state.addressing import rebindings, with_sought_members
 from raft_dissect.cluster.state.backlogs import backlogs, is_congested
+from raft_dissect.cluster.state.host_views import host_views
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.links import link_faults, outages, responses_are_stuck
 from raft_dissect.cluster.state.newcomers import newcomers
 from raft_dissect.cluster.state.observer import capture_point, observable_attempts
-from raft_dissect.cluster.state.rosters import with_rosters
+from raft_dissect.cluster.state.rosters import with_inspected_roster, with_rosters
+from raft_dissect.cluster.state.writes import with_host_doubts
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Unreached
+    from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.cluster.network.evidence import Evidence
 
 
 def concluded(
-    facts: ClusterFacts, evidence: Evidence, gaps: Sequence[Leaderless], since_ns: int | None = None
+    facts: ClusterFacts,
+    evidence: Evidence,
+    gaps: Sequence[Leaderless],
+    inspected: Inspected | None,
+    since_ns: int | None = None,
 ) -> ClusterFacts:
     """Return the facts extended by the state of each link, each server and the cluster.
 
@@ -32,9 +39,12 @@ def concluded(
     recent_ns = 0 if since_ns is None else since_ns - thresholds.RECENT_NS
     if facts.unresolved:
         facts = with_sought_members(facts, evidence)
-    facts = facts._replace(rebindings=rebindings(facts, evidence))
+    facts = with_rosters(facts._replace(rebindings=rebindings(facts, evidence)), evidence)
+    if inspected is not None:
+        facts = with_inspected_roster(facts, evidence.directory, inspected)
+        facts = facts._replace(hosts=host_views(facts, evidence, inspected), confirmed=True)
     evidence.vantage = capture_point(facts, evidence)
-    facts = with_rosters(facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp), evidence)
+    facts = facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp)
     facts = facts._replace(confirmed=facts.confirmed or bool(facts.rosters), newcomers=(*newcomers(facts, evidence),))
     if evidence.has_drops:
         facts = observable_attempts(facts, evidence)
@@ -46,7 +56,8 @@ def concluded(
     current = current._replace(silences=silences, link_faults=link_faults(current, failed, evidence))
     missing = absences(current, failed, evidence, recent_ns)
     facts = facts._replace(silences=silences, link_faults=current.link_faults, absences=missing)
-    return settled(facts._replace(backlogs=backlogs(facts, evidence)), gaps, evidence)
+    facts = settled(facts._replace(backlogs=backlogs(facts, evidence)), gaps, evidence)
+    return with_host_doubts(facts, evidence) if facts.hosts else facts
 
 
 def _is_congestion(failure: Unreached, facts: ClusterFacts) -> bool:

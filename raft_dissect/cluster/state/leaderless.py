@@ -6,8 +6,10 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.facts import Leaderless, LeaderUnknown
+from raft_dissect.cluster.facts import Leaderless, Leadership, LeaderUnknown
 from raft_dissect.cluster.intervals import between
+from raft_dissect.cluster.state.health import health
+from raft_dissect.cluster.state.hosts import has_no_quorum, is_unreachable, sole_leader
 from raft_dissect.cluster.state.links import is_lossy
 from raft_dissect.cluster.state.observer import observable
 from raft_dissect.cluster.state.quorum import quorum, shortages
@@ -27,6 +29,9 @@ def settled(facts: ClusterFacts, gaps: Sequence[Leaderless], evidence: Evidence 
     `facts.leader_unknown` has those of the `gaps` in which the messages alone do not rule out a leader.
     Invariant: a period that counts as leaderless while it lasts still does after it has ended.
     """
+    if (sole := next(_silent_leaders(facts), None)) is not None:
+        facts = facts._replace(leaders=(*facts.leaders, sole), estimated=False)
+        gaps = [gap for gap in gaps if gap.ended_by != "capture_end"]
     doubts = {gap.first: gap.cause for gap in facts.leader_unknown}
     periods, leaderless, unknown = _Periods(facts, evidence), [], []
     for gap in gaps:
@@ -42,6 +47,14 @@ def settled(facts: ClusterFacts, gaps: Sequence[Leaderless], evidence: Evidence 
     return facts._replace(leaderless=tuple(leaderless), leader_unknown=tuple(unknown))
 
 
+def _silent_leaders(facts: ClusterFacts) -> Iterator[Leadership]:
+    """Yield the leadership of a sole voter, which only a host can show."""
+    for view in facts.hosts:
+        if (leader := sole_leader(facts, view)) is not None and health(facts).leader is None:
+            term = view.facts.term if leader == view.server else 0
+            yield Leadership(term, leader, view.first, facts.end or view.place, "capture_end")
+
+
 class _Periods:
     def __init__(self, facts: ClusterFacts, evidence: Evidence | None) -> None:
         self._facts, self._evidence = facts, evidence
@@ -53,6 +66,10 @@ class _Periods:
     def judge(self, gap: Leaderless, doubt: LeaderUnknownCause | None) -> Leaderless | LeaderUnknownCause:
         """Return the period if it was leaderless, and otherwise the reason why that is unknown."""
         is_open = gap.ended_by == "capture_end"
+        if is_open and any(has_no_quorum(self._facts, view) for view in self._facts.hosts):
+            return _since_sole_voter_stopped(self._facts, gap)
+        if is_open and any(is_unreachable(self._facts, view) for view in self._facts.hosts):
+            return doubt or "one_place"
         verdict = self._verdict(gap) if is_open else None
         if verdict:
             return _since_sole_voter_stopped(self._facts, gap)
@@ -100,6 +117,8 @@ class _Periods:
         """
         facts, evidence = self._facts, self._evidence
         members = quorum(facts, gap.last)
+        # A probe tests new connections, while Raft may continue on the established ones.
+        members = members._replace(missing=tuple(found for found in members.missing if found.evidence != "probe"))
         stopped = tuple(absence for absence in members.missing if absence.evidence in ("refused", "exited"))
         if _may_lead_alone(facts, members, gap):
             return False
@@ -130,8 +149,9 @@ def _may_lead_alone(facts: ClusterFacts, members: Quorum, gap: Leaderless) -> bo
 def _since_sole_voter_stopped(facts: ClusterFacts, gap: Leaderless) -> Leaderless:
     """Omit the time for which the only voter ran: it leads without sending anything."""
     members = quorum(facts, gap.last)
-    if len(members.voters) == 1 and members.missing and members.missing[0].begun > gap.first:
-        return gap._replace(first=members.missing[0].begun, begins=False)
+    stop = next((found for found in members.missing if not found.is_direct), None)
+    if len(members.voters) == 1 and stop is not None and stop.begun > gap.first:
+        return gap._replace(first=stop.begun, begins=False)
     return gap
 
 

@@ -12,6 +12,7 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import LinkFault
 from raft_dissect.cluster.state.backlogs import is_congested
 from raft_dissect.cluster.state.forgotten import with_forgotten
+from raft_dissect.cluster.state.hosts import lacks_address
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
         Unreached,
         UnreachedKind,
     )
+    from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.timing import Timing
     from raft_dissect.observed.life_signs import LifeSigns
@@ -70,11 +72,19 @@ class Outage(NamedTuple):
 
 
 def link_faults(facts: ClusterFacts, failed: Sequence[Outage], evidence: Evidence) -> tuple[LinkFault, ...]:
-    """Return the faults of links in chronological order. A link exists only while both its addresses are certain."""
+    """Return the faults of links in chronological order. A link needs a route, and two addresses that are certain."""
+    failed = [outage for outage in failed if not any(_is_unrouted(outage, facts, view) for view in facts.hosts)]
     losses = [loss for loss in _lossy_links(evidence) if not _is_overflow(loss, facts)]
     found = (*losses, *_blocked_links(facts, failed, losses, evidence), *_silent_links(facts, evidence))
     faults = [fault for fault in found if not any(_is_misaddressed(fault, doubt) for doubt in facts.rebindings)]
     return tuple(sorted(with_forgotten(faults, facts.unreached, evidence), key=lambda fault: fault.place))
+
+
+def _is_unrouted(outage: Outage, facts: ClusterFacts, view: HostView) -> bool:
+    """Whether a host lacks the route or the address for a link. It then looks as if it had a firewall."""
+    ends = outage.sender, outage.receiver
+    is_lacking = any(end in view.unrouted for end in ends) or lacks_address(facts, view)
+    return view.server in ends and outage.ended is None and is_lacking
 
 
 def _lossy_links(evidence: Evidence) -> list[LinkFault]:

@@ -14,14 +14,15 @@ from operator import or_
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.state.causes import attempts, verdict
+from raft_dissect.cluster.state.causes import STOPPED, attempts, verdict
+from raft_dissect.cluster.state.hosts import is_unreachable
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, Rebinding, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.causes import Episode
     from raft_dissect.cluster.state.links import Outage
@@ -43,6 +44,8 @@ def capture_point(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
     A switch floods the packets for a vanished host, which is then common to all captured traffic. A capture taken at
     that host would show its earlier exchanges with several peers, and the host would not be silent.
     """
+    if len(facts.hosts) == 1 and facts.hosts[0].server is not None:
+        return facts.hosts[0].server
     name = _serving_alone(evidence) or evidence.vantage
     failures = [failure for failure in facts.unreached if failure.receiver == name]
     if name is None or not failures or evidence.lifecycle or any(name in found.servers for found in facts.rebindings):
@@ -111,8 +114,9 @@ def is_blind(evidence: Evidence) -> bool:
 class Observers:
     """The servers that made the attempts. They are suspects too, until a witness clears them."""
 
-    def __init__(self, outages: Sequence[Outage], rebound: Sequence[Rebinding], evidence: Evidence) -> None:
-        self._rebound, self._evidence = rebound, evidence
+    def __init__(self, outages: Sequence[Outage], facts: ClusterFacts, evidence: Evidence) -> None:
+        self._rebound, self._evidence = facts.rebindings, evidence
+        self._unreachable = {view.server for view in facts.hosts if is_unreachable(facts, view)}
         self._outages: dict[ServerName, dict[ServerName, list[Outage]]] = {}
         """By receiver and sender."""
         for outage in outages:
@@ -121,6 +125,8 @@ class Observers:
 
     def observe(self, episode: Episode) -> Episode | None:
         """Return the observable part of an episode, with the outcomes for both addresses and for the observer."""
+        if episode.evidence in ("host", "probe"):
+            return episode  # neither depends on the capture, or on a connection that the peer opens
         seen = episode if episode.attempts & _DIRECT else self._without_drops(episode)
         return seen and self._with_observer(seen)
 
@@ -167,6 +173,8 @@ class Observers:
     def _with_observer(self, episode: Episode) -> Episode:
         evidence, name = self._evidence, episode.server
         cause, remaining = verdict(episode.attempts)
+        if self._unreachable - {name} and episode.ended is None and episode.attempts.isdisjoint(STOPPED):
+            return episode._replace(attempts=episode.attempts - {"observer answered"} | {"observer unreachable"})
         is_decided = cause is not None or "observer_at_fault" not in remaining or episode.evidence == "isolated"
         if is_decided and not self._rebound:
             return episode

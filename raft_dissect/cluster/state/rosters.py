@@ -6,9 +6,10 @@ matched is returned as a `ListMismatch`.
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.facts import ListMismatch, Roster
+from raft_dissect.cluster.facts import ListMismatch, Roster, ServerFact
 from raft_dissect.cluster.facts.hosts import ListedServer
 from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.util.addresses import is_literal, split
@@ -18,7 +19,9 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ListProblem, ServerName
+    from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.cluster.servers.directory import Directory
     from raft_dissect.values.members import MemberList
 
 
@@ -32,7 +35,7 @@ def with_rosters(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
             continue
         matched, unmatched = _matched(listed, facts, evidence)
         if matched:
-            found.append(roster_of(matched, listed.place))
+            found.append(_roster(matched, listed.place))
             entries = _with_names(matched, entries)
             previous = listed.members
         # A server's list that cannot be used is normally that of another cluster in the capture.
@@ -43,7 +46,37 @@ def with_rosters(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
     return facts._replace(rosters=tuple(found), listed=tuple(entries), list_mismatch=mismatch)
 
 
-def roster_of(listed: Sequence[ListedServer], place: Place | None) -> Roster:
+def with_inspected_roster(facts: ClusterFacts, directory: Directory, inspected: Inspected) -> ClusterFacts:
+    """Return the facts with the members that a host has just read, which outrank all lists in the capture."""
+    listed, rosters = listed_servers(inspected.members, directory), facts.rosters
+    if all(member.role for member in inspected.members):
+        sent = [roster for roster in rosters if roster.place is not None]
+        latest = [_roster(listed, max(found.place for found in inspected.inspections))] if sent else []
+        rosters = _roster(listed, None), *sent, *latest
+    silent = (
+        ServerFact(name, (member.address,), (), "unknown", "", None, None)
+        for name, member in listed
+        if not facts.server(name)
+    )
+    mismatch = facts.list_mismatch if facts.list_mismatch and facts.list_mismatch.unlisted else None
+    return facts._replace(servers=(*facts.servers, *silent), rosters=rosters, listed=listed, list_mismatch=mismatch)
+
+
+def listed_servers(members: Sequence[Member], directory: Directory) -> tuple[ListedServer, ...]:
+    """Tie members to servers. A member without traffic is named by its host, or by its address on a shared host."""
+    hosts = [next(filter(is_literal, hosts_of(member)), hosts_of(member)[0]) for member in members]
+    members_on = Counter(hosts)
+    found = [directory.find(member) for member in members]
+    uses = Counter(found)
+    listed = []
+    for member, host, name in zip(members, hosts, found, strict=True):
+        is_unique = name is not None and uses[name] == 1
+        fallback = host if members_on[host] == 1 else member.address
+        listed.append(ListedServer(name if name is not None and is_unique else fallback, member))
+    return tuple(listed)
+
+
+def _roster(listed: Sequence[ListedServer], place: Place | None) -> Roster:
     """Return the roles of the listed servers, as of `place`."""
     voters = tuple(name for name, member in listed if member.role == "voter")
     return Roster(place, voters, tuple(name for name, member in listed if member.role != "voter"))

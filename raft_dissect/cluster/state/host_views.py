@@ -1,0 +1,165 @@
+"""Tie each inspection of a host to the servers of its cluster, and to the connections that were captured there."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster.facts.hosts import Attempts, HostView
+from raft_dissect.cluster.servers.directory import hosts_of
+from raft_dissect.cluster.state.health import health
+from raft_dissect.cluster.state.hosts import is_sending
+from raft_dissect.cluster.thresholds import STABLE_NS
+from raft_dissect.util.addresses import canonical, is_loopback, split
+from raft_dissect.util.units import SECOND_NS
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
+    from raft_dissect.cluster.facts.hosts import ListedServer
+    from raft_dissect.cluster.inspected import Inspected
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.observed.observations import Observations
+    from raft_dissect.values.host import Inspection
+
+_ATTEMPTS = ("unanswered", "unacknowledged", "rejected", "refused", "unresolved")
+_RECENT_NS = 15 * SECOND_NS
+"""An abandoned connection attempt is reported several seconds late."""
+_SHORT_NS = 3 * SECOND_NS
+_TURNED_AWAY = 6
+"""So many short connections are more than API requests explain. A rejected server reconnects about once a second."""
+
+
+def host_views(facts: ClusterFacts, evidence: Evidence, inspected: Inspected) -> tuple[HostView, ...]:
+    """Return a view for each inspection; `facts.listed` and `facts.rebindings` must already be set."""
+    observations, end_ns = inspected.observations, evidence.end.time_ns
+    views = [_attributed(_view(found, facts.listed, end_ns), facts, observations) for found in inspected.inspections]
+    if len(views) == 1:  # merged captures also have packets that never arrived at this host
+        attempts = _attempts(views[0], facts.listed, observations, inspected.unreached, end_ns)
+        sender = _transfer_from(views[0], facts.listed, observations, end_ns)
+        views = [views[0]._replace(attempts=attempts, transfer_from=sender)]
+    return tuple(view._replace(disconnected=_disconnected(facts, evidence)) for view in views)
+
+
+def _disconnected(facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:
+    """Return the servers that have just closed a connection to the leader, which is too little for an absence."""
+    if (leadership := health(facts).leader) is None:
+        return ()
+    leader, since_ns = leadership.leader, evidence.end.time_ns - STABLE_NS
+    return tuple(
+        link.receiver if link.sender == leader else link.sender
+        for link in evidence.links(leader)
+        for end in link.connections.ended(since_ns)
+        if end.by_client != (link.sender == leader) and end.place.time_ns > since_ns
+    )
+
+
+def _view(inspection: Inspection, listed: Sequence[ListedServer], end_ns: int) -> HostView:
+    facts = inspection.facts
+    names = {member.address: name for name, member in listed}
+    own = facts.own and names.get(facts.own.address, hosts_of(facts.own)[0])
+    probes = tuple((names[probe.address], probe) for probe in facts.probes or () if probe.address in names)
+    age_ns = STABLE_NS if facts.process is None else max(end_ns - facts.process.started_ns, 0)
+    young_seconds = age_ns / SECOND_NS if age_ns < STABLE_NS else None
+    return HostView(own, facts, inspection.first, inspection.place, probes, young_seconds=young_seconds)
+
+
+def _attributed(view: HostView, facts: ClusterFacts, observations: Observations) -> HostView:
+    """Keep what a host shows about its peers. A failed probe counts only if routes, addresses and links worked."""
+    unrouted = tuple(name for name, member in facts.listed if member.address in view.facts.unrouted)
+    if any(_exchanges_messages(facts, view, name) for name in unrouted):
+        unrouted = ()  # routing rules treat the server differently from the inspecting process
+    rebound = {name for found in facts.rebindings if found.is_proven and not found.is_over for name in found.servers}
+    losses = (loss for _, _, route in observations.all_routes() for loss in route.losses)
+    is_lossy = any(view.place.time_ns - loss.place.time_ns <= _RECENT_NS for loss in losses)
+    probes = tuple(
+        (name, probe)
+        for name, probe in view.probes
+        if probe.outcome == "responded" or (name not in unrouted and rebound.isdisjoint((name, view.server)))
+        if not (probe.outcome in ("timeout", "stalled") and is_lossy and is_sending(facts, name))
+    )
+    return view._replace(probes=probes, unrouted=unrouted)
+
+
+def _exchanges_messages(facts: ClusterFacts, view: HostView, peer: ServerName) -> bool:
+    """Whether a peer keeps sending new messages to a host, which needs that host's ACKs."""
+    known = facts.server(peer)
+    if view.is_stopped or known is None or known.first_seen is None or known.last_seen is None:
+        return False
+    return is_sending(facts, peer) and known.last_seen.time_ns - known.first_seen.time_ns >= SECOND_NS
+
+
+def _peers(view: HostView, listed: Sequence[ListedServer]) -> dict[str, ServerName]:
+    return {canonical(host): name for name, member in listed if name != view.server for host in member.hosts}
+
+
+def _attempts(
+    view: HostView,
+    listed: Sequence[ListedServer],
+    observations: Observations,
+    unreached: Sequence[Unreached],
+    end_ns: int,
+) -> Attempts:
+    own = view.facts.own
+    if own is None:
+        return Attempts()
+    here, port = {*map(canonical, own.hosts)}, split(own.address)[1]
+    peers = _peers(view, listed)
+    failures = [
+        (str(failure.sender), split(failure.address)[0], failure.kind)
+        for failure in unreached
+        if failure.kind in _ATTEMPTS and failure.times > 1 and failure.ended is None
+        if end_ns - failure.last.time_ns <= _RECENT_NS
+        and (failure.kind == "unresolved" or split(failure.address)[1] == port)
+        if not _has_connected_since(failure, observations)
+    ]
+    routed = {host: name for host, name in peers.items() if name not in view.unrouted}
+    tried = [(routed[sender], host, kind) for sender, host, kind in failures if sender in routed]
+    refused = (sender for sender, host, kind in failures if kind == "refused" and host not in (sender, *here, *peers))
+    outsiders = (sender for sender in refused if sender not in peers and not is_loopback(sender))
+    return Attempts(
+        failing=tuple(dict.fromkeys(name for name, host, kind in tried if host in here and kind != "unresolved")),
+        other_host=next((host for _, host, _ in tried if host not in here and host not in peers), None),
+        is_turned_away=own.role == "voter" and _is_turned_away(view, here, peers, observations, end_ns),
+        refused_outsider=next(outsiders, None) if view.is_on_loopback else None,
+    )
+
+
+def _has_connected_since(failure: Unreached, observations: Observations) -> bool:
+    """Whether a new connection succeeded after abandoned ones. That says nothing about large segments."""
+    route = observations.routes.get(failure.address, {}).get(str(failure.sender))
+    accepted = () if route is None or failure.kind == "unacknowledged" else route.timelines("accepted")
+    return any(timeline.first_from(failure.last.time_ns + 1) for timeline in accepted)
+
+
+def _is_turned_away(
+    view: HostView, here: Collection[str], peers: Collection[str], observations: Observations, end_ns: int
+) -> bool:
+    """Whether peers that serve their API close every connection from this host soon after it opens."""
+    routes = [
+        route for client, address, route in observations.all_routes() if client in here and split(address)[0] in peers
+    ]
+    begun = (each.accepted or view.first for route in routes for each in route.open if each.is_established)
+    is_brief = all(end_ns - place.time_ns < _SHORT_NS for place in begun)
+    closed = sum(len(route.ended(view.first.time_ns)) for route in routes)
+    is_served = any(probe.api_status and not probe.is_api_unavailable for _, probe in view.probes)
+    return is_brief and closed >= _TURNED_AWAY and is_served
+
+
+def _transfer_from(
+    view: HostView, listed: Sequence[ListedServer], observations: Observations, end_ns: int
+) -> ServerName | None:
+    """Return the peer that has been saturating a connection to the local server, which sends no response on it."""
+    own, peers = view.facts.own, _peers(view, listed)
+    if own is None or view.is_spare or view.is_stopped:
+        return None
+    addresses = {(canonical(host), split(own.address)[1]) for host in own.hosts}
+    senders = (
+        peers[client]
+        for client, address, route in observations.all_routes()
+        if client in peers and split(address) in addresses
+        for connection in route.open
+        if connection.end is None and (run := connection.saturation) is not None
+        if end_ns - run.last_ns < _SHORT_NS <= run.last_ns - max(run.first.time_ns, connection.served.last_ns)
+    )
+    return next(senders, None)
