@@ -298,9 +298,9 @@ class Direction:
         self, position: int, length: int, identification: int, stamp: int, time_ns: int, file: int
     ) -> bool | None:
         """Whether a data segment was sent after the last one; None if unknown."""
-        if identification and self.identification:
+        if identification and self.identification and stamp == self.stamp:
             # A packet that was captured before segmentation offload may be captured again in parts, each of which
-            # increments the identification.
+            # increments the identification, but keeps the timestamp.
             end = self.sent_end if self.sent_end > self.sent else self.reassembly.next
             parts = (identification - self.identification) & 0xFFFF
             if _UNKNOWN < self.sent < position < end and parts * length <= position - self.sent:
