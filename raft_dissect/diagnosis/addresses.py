@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.state.down import closed_port
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.thresholds import RECENT_NS
-from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
-from raft_dissect.diagnosis.words import SAFE_RESTART, listed, seconds_between, server, servers
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Effect, Finding
+from raft_dissect.diagnosis.words import SAFE_RESTART, listed, seconds_between, seen_from, server, servers
+from raft_dissect.util.references import Text
 from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
@@ -44,7 +45,7 @@ def address_conflicts(facts: ClusterFacts) -> Iterator[Finding]:
                 f"{conflict.host} moved from MAC address {conflict.macs[0]} to {conflict.macs[-1]} while the "
                 "server was running",
             )
-        yield Finding.of(
+        finding = Finding.of(
             severity="problem",
             kind="address_conflict",
             description=text,
@@ -56,6 +57,7 @@ def address_conflicts(facts: ClusterFacts) -> Iterator[Finding]:
             evidence=dict.fromkeys((conflict.first, *changes)),
             ended=conflict.last if conflict.is_over else None,
         )
+        yield with_lost_leader(facts, finding)
 
 
 def closed_listeners(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
@@ -126,6 +128,17 @@ def translated_sources(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
             servers=tuple(never_seen),
             evidence=(),
         )
+
+
+def with_lost_leader(facts: ClusterFacts, finding: Finding) -> Finding:
+    """Add that a blocked link or a lost address hides the leader. If a peer is missing too, `peers.py` says so."""
+    name, gap = facts.vantage, next((gap for gap in facts.leader_unknown[-1:] if gap.last == facts.end), None)
+    has_other_loss = facts.still_missing - {name} or unresolved_members(facts)
+    if gap is None or finding.ended or name not in (None, *finding.servers) or has_other_loss:
+        return finding
+    text = f"No leader has been visible {seen_from(facts)} for {duration(gap.seconds)}. Other servers may have one."
+    effect = Effect("peers_down", Text(text), finding.servers, finding.evidence[:1])
+    return finding._replace(effects=(*finding.effects, effect))
 
 
 def unresolved_members(facts: ClusterFacts) -> list[Unreached]:

@@ -5,17 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.thresholds import LARGE_SEGMENT
-from raft_dissect.diagnosis.addresses import unresolved_members
+from raft_dissect.diagnosis.addresses import with_lost_leader
 from raft_dissect.diagnosis.findings import MAX_EVIDENCE, Advice, Description, Effect, Finding, last_end
 from raft_dissect.diagnosis.words import (
     FULL_SIZED_PING,
     quorum_impact,
     seconds_between,
-    seen_from,
     server,
     servers,
 )
-from raft_dissect.util.references import Text
 from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
@@ -31,7 +29,7 @@ def blocked_links(facts: ClusterFacts) -> Iterator[Finding]:
     faults = [fault for fault in faults if not any(_rejects_acks(other, fault, facts) for other in faults)]
     mutual = [f for f in faults if f.kind in ("blocked", "filtered") and any(_is_reverse(f, g, facts) for g in faults)]
     partitions = [_partition(facts, together) for together in _concurrent(mutual, facts)]
-    yield from (_with_lost_leader(facts, finding) for finding in partitions)
+    yield from (with_lost_leader(facts, finding) for finding in partitions)
     by_receiver: dict[ServerName, list[LinkFault]] = {}
     parted = {name for fault in mutual for name in _isolated(mutual, fault)}
     for fault in faults:
@@ -41,18 +39,7 @@ def blocked_links(facts: ClusterFacts) -> Iterator[Finding]:
         if fault not in mutual and (is_after or not is_part):
             by_receiver.setdefault(fault.receiver, []).append(fault)
     for own in by_receiver.values():
-        yield _with_lost_leader(facts, _one_direction(facts, own))
-
-
-def _with_lost_leader(facts: ClusterFacts, finding: Finding) -> Finding:
-    """Add that no leader is visible behind a blocked link. If a peer is missing too, `peers.py` reports that."""
-    name, gap = facts.vantage, next((gap for gap in facts.leader_unknown[-1:] if gap.last == facts.end), None)
-    has_other_loss = facts.still_missing - {name} or unresolved_members(facts)
-    if gap is None or finding.ended or name not in (None, *finding.servers) or has_other_loss:
-        return finding
-    text = f"No leader has been visible {seen_from(facts)} for {duration(gap.seconds)}. Other servers may have one."
-    effect = Effect("peers_down", Text(text), finding.servers, finding.evidence[:1])
-    return finding._replace(effects=(*finding.effects, effect))
+        yield with_lost_leader(facts, _one_direction(facts, own))
 
 
 def _isolated(mutual: Sequence[LinkFault], fault: LinkFault) -> set[ServerName]:
@@ -199,10 +186,11 @@ def _rejected(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str,
 
 
 def _filtered(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:
+    cause = "a firewall" if any(fault.is_selective for fault in faults) else "a firewall or a partition"
     text = Description(
         f"connection attempts {link} {span.verb('got', 'have had')} no response {span.text}, although its "
         f"host {span.verb('was', 'is')} up",
-        f"a firewall {span.verb('dropped', 'drops')} them",
+        f"{cause} {span.verb('dropped', 'drops')} them",
     )
     return "firewall", text, _open_the_port(faults)
 

@@ -194,6 +194,8 @@ def _connections(facts: ClusterFacts, view: HostView, name: ServerName, own: Mem
         yield _finding("no_listener", name, text, advice)
     elif process.is_paused or own not in view.facts.members or lacks_address(facts, view):
         return
+    elif any((fault.kind, fault.receiver, fault.ended) == ("mtu", name, None) for fault in facts.link_faults):
+        return  # `large_packets_lost`
     elif is_blocked(facts, view):
         text = Description(f"listens, but does not answer the packets from {servers(view.attempts.failing)}")
         yield _finding("inbound_failed", name, text, Advice("check the firewall of its host, and its routes"))

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.servers.addresses import with_unroutable_address
 from raft_dissect.cluster.state.moves import is_tried, reachable_addresses
+from raft_dissect.diagnosis.addresses import with_lost_leader
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import SAFE_REJOIN, server
 from raft_dissect.util.addresses import is_literal, is_loopback, split
@@ -44,9 +45,9 @@ def moved(facts: ClusterFacts) -> Iterator[Finding]:
     by_strength = sorted(proven, key=lambda move: 1 if move.basis != "raft" else 2 * (move.successor == move.server))
     for move, lost in {move.server: (move, move.lost) for move in by_strength if move.lost}.values():
         if move.basis != "raft":
-            yield _has_new_address(move, lost)
+            yield with_lost_leader(facts, _has_new_address(move, lost))
         elif found := facts.server(move.successor or move.server):
-            yield _sends_from_elsewhere(facts, found, lost)
+            yield with_lost_leader(facts, _sends_from_elsewhere(facts, found, lost))
 
 
 def _sends_from_elsewhere(facts: ClusterFacts, found: ServerFact, lost: Unreached) -> Finding:

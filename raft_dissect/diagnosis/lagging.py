@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.health import health
+from raft_dissect.cluster.thresholds import STARTING_NS
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import quorum_impact, seconds_between, server
 from raft_dissect.util.units import counted, duration, size
@@ -29,13 +30,20 @@ def lagging_followers(facts: ClusterFacts) -> Iterator[Finding]:
         else:
             text, advice = _measured(backlog) if backlog.evidence == "entries" else _estimated(backlog, seconds)
         yield Finding.of(
-            severity="note" if facts.is_joining(backlog.follower, facts.end or backlog.place) else "warning",
+            severity="note" if _is_expected(backlog, facts) else "warning",
             kind="lagging_follower",
             description=text.followed_by(_impact(backlog, facts)),
             advice=advice,
             servers=(backlog.follower, backlog.leader),
             evidence=(backlog.place,),
         )
+
+
+def _is_expected(backlog: Backlog, facts: ClusterFacts) -> bool:
+    """Whether the follower has only just joined or returned, and has not had the time to catch up."""
+    end = facts.end or backlog.place
+    returns = (absence.ended for absence in facts.absences if absence.server == backlog.follower and absence.ended)
+    return facts.is_joining(backlog.follower, end) or any(end.time_ns - back.time_ns < STARTING_NS for back in returns)
 
 
 def _impact(backlog: Backlog, facts: ClusterFacts) -> str:

@@ -196,6 +196,8 @@ def stale_clients(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
     for name, waiting in _unanswered(facts, evidence):
         if evidence.directory.on(waiting.client.host) in facts.still_missing - {name}:
             continue  # the client is part of a member that has a fault of its own
+        if evidence.drops.first_from(waiting.asked.time_ns):
+            continue  # it may have given up
         age_ns = end.time_ns - waiting.asked.time_ns
         least_ns = _HUNG_STALE_NS if name in _hung(facts) else STALE_NS
         if name != leader.leader and age_ns >= least_ns and (waiting.is_open or age_ns < _TCP_GIVES_UP_NS):

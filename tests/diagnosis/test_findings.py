@@ -586,4 +586,4 @@ def test_a_leaderless_period_ends_although_packets_were_dropped_just_before_the_
 
 def test_the_old_address_of_a_moved_server_is_no_follower_with_uncaptured_responses() -> None:
     findings = analyze(SITUATIONS / "member-moved.moved.pcap").findings
-    assert [finding.kind for finding in findings] == ["server_moved"]
+    assert [finding.kind for finding in findings] == ["server_moved", "peers_down"]

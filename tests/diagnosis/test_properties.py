@@ -37,8 +37,22 @@ _LARGE_ID = 2**32
 KNOWN_VIOLATIONS = json.loads((TEST_DATA / "known_violations.json").read_text())
 """By law and capture: how the diagnosis still breaks it. An entry fails as soon as it is no longer true."""
 _ALWAYS = {
-    "prefix": ("listener-gone.wire", "far-apart", "13217-"),
-    "drops": ("s9-canon0.18.1+cowsql", "commits-what-is-lost", "5127-", "5472-", "14059-", "standby-snapshot.wire"),
+    "prefix": ("listener-gone.wire", "far-apart", "13217-", "0393-", "15135-", "20415-", "20434-"),
+    "IPv6": ("11225-", "15100-"),
+    "drops": (
+        "s9-canon0.18.1+cowsql",
+        "commits-what-is-lost",
+        "5127-",
+        "5472-",
+        "14059-",
+        "standby-snapshot.wire",
+        "0706-",
+        "10640-",
+        "13164-",
+        "5108-",
+        "new-address-ipv6",
+        "virtual-address-slow-timers",
+    ),
 }
 """By law: parts of the names of the captures that are in every sample, because each tests a rule of its own."""
 

@@ -47,6 +47,8 @@ _SYMPTOMS = {
     "vain_candidate",
     "handshakes_stalled",
     "leader_silent",
+    "inbound_failed",
+    "probe_failed",
 }
 """Kinds that claim no cause, so that any warning about the same server refines them."""
 _OF_CLUSTER = {
@@ -67,9 +69,11 @@ class Finding(NamedTuple):
     kind: str
     severity: str
     servers: tuple[Server, ...]
+    text: str
 
     def is_refined_by(self, other: Finding) -> bool:
         is_stronger = other.kind in _REFINED_BY.get(self.kind, ())
+        is_stronger |= other.kind == "partition" and "a firewall or a partition" in self.text
         is_cause = self.kind in _SYMPTOMS and (other.severity != "note" or other.kind in _RESTARTED)
         if not (other.kind == self.kind or is_stronger or is_cause):
             return False
@@ -101,7 +105,7 @@ class Statements:
         }
         self.ids = {server["id"] for cluster in clusters for server in cluster["servers"]} - {None}
         self.findings = [
-            Finding(finding["kind"], finding["severity"], tuple(map(self._server, finding["servers"])))
+            Finding(finding["kind"], finding["severity"], tuple(map(self._server, finding["servers"])), finding["text"])
             for finding in report.get("findings", [])
         ]
         self.periods = [
@@ -136,7 +140,7 @@ class Statements:
             return tuple(sorted(map(rename, server or ())))
 
         items: list[object] = [(period.begin, period.end, named(period.leader)) for period in self.periods]
-        for kind, severity, servers in self.findings:
+        for kind, severity, servers, _ in self.findings:
             has_subject = severity != "note" and kind not in _OF_CLUSTER | _BLOCKED
             items.append((kind, severity, *map(named, servers[:has_subject]), tuple(sorted(map(named, servers)))))
         for health in self.health.get("clusters", [self.health] if self.health else []):

@@ -198,7 +198,8 @@ class EncryptedAnalysis:
         leader = next(found.leader for found in leaderships if found.first == gap.last)
         inside = gap.first.time_ns + self._timing.pause_ns, gap.last.time_ns - thresholds.IN_FLIGHT_NS
         followers = sum(link.sender == leader for link in self._links)
-        return followers > 1 and evidence.packets_of_others(()).within(*inside) is not None
+        is_complete = evidence.drops.within(gap.first.time_ns, gap.last.time_ns) is None
+        return followers > 1 and is_complete and evidence.packets_of_others(()).within(*inside) is not None
 
     def _silences(self, evidence: Evidence) -> Iterator[Silence]:
         """Yield the periods in which a leader kept sending requests to a follower that sent no response."""

@@ -108,6 +108,8 @@ class LinkFault(NamedTuple):
     """The fraction of segments that were lost, from 0 to 1."""
     raft_flows: bool = False
     """Whether established Raft connections kept working, so that only new connections failed."""
+    is_selective: bool = False
+    """Whether other connections between the two hosts worked meanwhile, which rules out a partition."""
 
     @property
     def stops_raft(self) -> bool:

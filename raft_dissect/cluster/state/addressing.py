@@ -300,6 +300,8 @@ class _Address:
         is_announced = any(claim.is_unsolicited and claim.place.time_ns > since_ns for claim in firsts)
         if is_announced or any(failure.kind == "unresolved" for failure in failures):
             return True
+        if any(lost.sender == self._name and lost.kind == "unacknowledged" and lost.size for lost in self._lost):
+            return False  # a peer would still send ACKs to a removed address
         senders = {failure.sender for failure in failures}
         elsewhere = (lost for lost in self._facts.unreached if lost.sender in senders and lost.receiver != self._name)
         if any(lost.kind in _LOST and lost.alive and not lost.ended for lost in elsewhere):

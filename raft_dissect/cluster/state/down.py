@@ -182,7 +182,8 @@ class _Server:
             if end.by_client == (link.sender == self._name) and since_ns <= end.place.time_ns <= until_ns
         ]
         # The next request draws the reset. Under load, the estimate of the heartbeat interval can be too low.
-        due_ns = last.time_ns + max(wait_ns, 2 * timing(SLOWEST).heartbeat_ns)
+        working = max(last, evidence.drops.last_until(begun.time_ns) or last)  # its later messages may be dropped
+        due_ns = working.time_ns + max(wait_ns, 2 * timing(SLOWEST).heartbeat_ns)
         is_sudden = any(is_inbound and end.place.time_ns <= due_ns for end, is_inbound in own)
         return is_sudden and all(end.is_reset for end, _ in own) and not self._closed_a_session(begun)
 

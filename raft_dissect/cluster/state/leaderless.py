@@ -120,7 +120,7 @@ class _Periods:
         # A probe tests new connections, while Raft may continue on the established ones.
         members = members._replace(missing=tuple(found for found in members.missing if found.evidence != "probe"))
         stopped = tuple(absence for absence in members.missing if absence.evidence in ("refused", "exited"))
-        if _may_lead_alone(facts, members, gap):
+        if _may_lead_alone(facts, members, gap, evidence):
             return False
         if members.is_known and members._replace(missing=stopped).lacking:
             return True  # a refusal is a response, so no fault at the capture point can explain it
@@ -133,17 +133,19 @@ class _Periods:
         return _lacks_voters(facts, members, gap) if members.surplus_voters < 0 else _has_voters(facts, members, gap)
 
 
-def _may_lead_alone(facts: ClusterFacts, members: Quorum, gap: Leaderless) -> bool:
+def _may_lead_alone(facts: ClusterFacts, members: Quorum, gap: Leaderless, evidence: Evidence | None) -> bool:
     """Whether the leader of two voters may have demoted the one that stopped, which needs no message.
 
     Otherwise it keeps connecting to that voter, and only a capture that shows those attempts rules a demotion out.
     """
     leader = facts.leader_at(gap.first)
-    if leader is None or len(members.voters) != 2 or [found.kind for found in members.missing] != ["down"]:
+    if leader is None or len({*members.voters}) != 2 or [found.kind for found in members.missing] != ["down"]:
         return False
-    tried = sum(lost.times for lost in facts.unreached if lost.sender == leader.leader and lost.last > gap.first)
+    (survivor,) = {*members.voters} - {members.missing[0].server}
+    may_have_won = evidence is not None and evidence.drops.within(gap.first.time_ns, members.missing[0].begun.time_ns)
+    tried = sum(lost.times for lost in facts.unreached if lost.sender == survivor and lost.last > gap.first)
     rounds = (gap.last.time_ns - gap.first.time_ns) // facts.timing.campaign_ns
-    return leader.leader != members.missing[0].server and tried < max(rounds, thresholds.MIN_REFUSALS)
+    return (leader.leader == survivor or bool(may_have_won)) and tried < max(rounds, thresholds.MIN_REFUSALS)
 
 
 def _since_sole_voter_stopped(facts: ClusterFacts, gap: Leaderless) -> Leaderless:

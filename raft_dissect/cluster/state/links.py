@@ -240,6 +240,9 @@ def _is_blocked(outage: Outage, others: Sequence[Outage], losses: Sequence[LinkF
     is_given_up = connects == outage.failures and not _is_mutual(outage, others)
     if (outage.ended or is_given_up) and _failed_attempts(outage) < thresholds.MIN_REFUSALS:
         return False
+    is_abandoned = outage.ended and not connects and not any(failure.ended for failure in outage.failures)
+    if is_abandoned and evidence.drops.within(outage.first.time_ns, until.time_ns):
+        return False  # a new connection ended it, and the capture may have dropped earlier ones that worked
     return (
         until.time_ns - outage.first.time_ns >= _least_ns(outage, others, evidence)
         and not _is_random_loss(outage, until, losses)
@@ -270,7 +273,23 @@ def _fault(outage: Outage, kind: LinkFaultKind, evidence: Evidence) -> LinkFault
         times=_attempts(outage.failures),
         size=None if kind == "mtu" and not _are_large(outage.failures) else size or None,
         raft_flows=_raft_flows(outage, evidence),
+        is_selective=_is_selective(outage, evidence),
     )
+
+
+def _is_selective(outage: Outage, evidence: Evidence) -> bool:
+    """Whether a connection between the two hosts got a response, or kept carrying data, while the attempts failed."""
+    first_ns = outage.first.time_ns + thresholds.IN_FLIGHT_NS
+    # The link may have recovered long before the last retransmission, but not before the last SYN.
+    last = max((failure.last for failure in outage.of_kind("unanswered")), default=outage.first)
+    last_ns = last.time_ns - thresholds.TOGETHER_NS if outage.ended else evidence.end.time_ns
+    if evidence.drops.within(first_ns - thresholds.RETRY_NS, last_ns):
+        return False  # retransmitted data looks new after a gap in the capture
+    for client, listener in (outage[:2], outage[1::-1]):
+        answered = evidence.at_port(listener, "served", client) | evidence.at_port(listener, "refused", client)
+        if answered.within(first_ns, last_ns):
+            return True
+    return _raft_flows(outage, evidence)
 
 
 def _attempts(failures: Iterable[Unreached]) -> int:
