@@ -297,6 +297,19 @@ class Clusters(Generic[L]):
         if self._anonymous and len(self._live) > 1:
             self._match()
             self._join_by_source()
+            self._join_moved()
+
+    def _join_moved(self) -> None:
+        """Merge the cluster of a sender without a listener with that of its host's only other address.
+
+        A server that has moved sends from its new address, while the leader still sends to the old one.
+        """
+        for stream, cluster in self._anonymous.items():
+            if stream.observed is not None and stream.source.host not in self._ports:
+                others = stream.observed.observations.hardware.siblings(stream.source.host)
+                keys = {str(Endpoint(host, stream.destination.port)) for host in others} & self._listening.keys()
+                if len(keys) == 1:
+                    self._join({cluster.root, self._listening[keys.pop()].root})
 
     def _join_by_source(self) -> None:
         """Merge the clusters of streams from one host to the same port of other hosts.

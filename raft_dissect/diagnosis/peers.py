@@ -62,13 +62,21 @@ class _Lost(NamedTuple):
 
 def _lost_at(facts: ClusterFacts, moment: Place) -> _Lost | None:
     """Return the lost peers, if no single one explains why no leader is visible."""
-    missing = {a.server: a for a in facts.absences if a.overlaps(moment, moment) and a.server != facts.vantage}
+    own = {
+        facts.vantage,
+        *(found.server for found in facts.rebindings if found.is_proven and facts.vantage in found.servers),
+    }
+    missing = {a.server: a for a in facts.absences if a.overlaps(moment, moment) and a.server not in own}
     sought = {lost.address: lost.place for lost in unresolved_members(facts)} if moment == _NOW else {}
     vacant = tuple(sorted(item for item in sought.items() if item[0] not in missing))[:USUAL_VOTERS]
     ends = _behind_blocked_links(facts, moment) if facts.vantage is not None or vacant else ()
     blocked = tuple(dict.fromkeys(name for name in ends if name not in missing))
     is_in_doubt = not facts.confirmed or any(absence.evidence == "isolated" for absence in missing.values())
-    silent = tuple(name for name in _silent_voters(facts) if name not in (*missing, *blocked)) if moment == _NOW else ()
+    silent = (
+        tuple(name for name in _silent_voters(facts) if name not in (*missing, *blocked, *own))
+        if moment == _NOW
+        else ()
+    )
     lost = _Lost(list(missing.values()), blocked, vacant, silent)
     is_several = len(missing) + bool(blocked) + len(vacant) + bool(silent) > 1
     return lost if is_several or (missing and is_in_doubt) else None

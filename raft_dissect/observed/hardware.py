@@ -49,6 +49,13 @@ class HardwareAddresses:
         known = self.claims.get(host)
         return known[-1].mac if known else None
 
+    def siblings(self, host: str) -> list[str]:
+        """Return the other addresses with the MAC address that a host on the local link has announced."""
+        own = self.claims.get(host)
+        if not own or not own[-1].is_unsolicited:  # all hosts behind a router have its MAC address
+            return []
+        return [other for other, claims in self.claims.items() if other != host and claims[-1].mac == own[-1].mac]
+
     def note(self, host: str, claim: Claim) -> bool:
         """Record a claim, and return whether the MAC address changed."""
         known = self.claims.get(host, [])

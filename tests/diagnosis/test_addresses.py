@@ -6,6 +6,8 @@ import struct
 
 import pytest
 
+from raft_dissect import api
+from raft_dissect.results.condition import conditions
 from raft_dissect.streams import Engine
 from raft_dissect.values import Packet
 from tests.drills.truth import Truth
@@ -138,3 +140,29 @@ def test_a_reset_of_the_next_slow_heartbeat_is_no_exit():
     found = findings(TEST_DATA / "reported" / "virtual-address-slow-timers.pcap.xz")
     assert "server_down" not in found
     assert "does not respond at its address" in found["server_unresponsive"]["text"]
+
+
+@pytest.mark.parametrize(
+    ("view", "kind"),
+    [
+        pytest.param("drills/20246-*/at2.wire.late*", "server_moved", id="the leader still sends to the old address"),
+        pytest.param("drills/20345-*/at3.probe.late*", "server_moved", id="only the member list has the old address"),
+        pytest.param("drills/9545-*/at2.process+wire.late*", "address_conflict", id="a peer has taken the old address"),
+        pytest.param(
+            "reported/own-address-refused*", "address_conflict", id="the member is refused at its own address"
+        ),
+    ],
+)
+def test_a_member_with_two_addresses_counts_once_in_a_cluster_of_three(view, kind):
+    (capture,) = TEST_DATA.glob(view)
+    report = api.analyze(capture)
+    (condition,) = conditions(report)
+    assert len(condition.table) <= 3
+    assert {finding.kind for finding in condition.findings} - {"peers_down"} == {kind}
+
+
+def test_followers_with_unresolved_names_are_not_said_to_be_silent():
+    (folder,) = (TEST_DATA / "drills").glob("20201-*")
+    report = api.analyze(folder / "at1.process.late.pcapng.xz", members=folder / "at1.cluster.yaml")
+    assert conditions(report)[0].members.unseen == ()
+    assert report.clusters[0].list_mismatch.problem == "unresolved"

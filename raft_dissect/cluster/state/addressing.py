@@ -156,7 +156,11 @@ class _Address:
     def _peer_mac(self) -> Rebinding | None:
         """The host that refuses the connections is another member's, and the server does not send from there."""
         evidence, mac = self._evidence, self._claims[-1].mac
-        refusals = [failure for failure in self._failures if failure.kind == "refused" and self._is_tried(failure)]
+        refusals = [
+            failure.place for failure in self._failures if failure.kind == "refused" and self._is_tried(failure)
+        ]
+        # The server's own application is refused too, which is no failure between two servers.
+        refusals += filter(None, [evidence.at_port(self._name, "refused", self._name).first_from(evidence.since_ns)])
         server = self._facts.server(self._name)
         if not refusals or (server is not None and server.last_seen is not None and server.host == self._host):
             return None
@@ -165,11 +169,13 @@ class _Address:
         # A gateway, ipvlan or proxy ARP gives all peers one MAC address. Then only the observer has another.
         is_local = any(map(evidence.source_claims, holders))
         visitors = (str(host) for host, _, _ in evidence.visits if _subnet(str(host)) == _subnet(self._host))
-        others = {*macs.values(), *(claim.mac for host in visitors for claim in evidence.source_claims(host))} - {mac}
+        local = (*visitors, *(host for host in evidence.hosts(self._name) if host != self._host))
+        others = {*macs.values(), *(claim.mac for host in local for claim in evidence.source_claims(host))} - {mac}
         if len(holders) != 1 or len(others) < (1 if is_local else 2):
             return None
         holder = evidence.directory.on(holders[0])
-        return self._period(refusals[0].place)._replace(basis="peer_mac", is_proven=True, macs=(mac,), holder=holder)
+        period = self._period(refusals[0])._replace(basis="peer_mac", is_proven=True, macs=(mac,), holder=holder)
+        return period._replace(successor=_sole_orphan(self._facts, evidence))
 
     def _macs_of_members(self) -> dict[str, str]:
         """Return the MAC addresses of the other members' hosts in the same subnet."""
@@ -361,17 +367,23 @@ def with_sought_members(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts
     only one that the peers of a candidate ask for while none of them ever connects to that candidate.
     """
     recently_ns = evidence.end.time_ns - thresholds.RECENT_NS
-    orphans = [server.name for server in facts.servers if _is_orphan(server.name, facts, evidence)]
+    orphan = _sole_orphan(facts, evidence)
     sought = {
         failure.receiver
-        for failure in (facts.unresolved if len(orphans) == 1 else ())
-        if failure.last.time_ns >= recently_ns and evidence.raft_from(orphans[0], failure.sender).first_from(0)
+        for failure in facts.unresolved
+        if orphan and failure.last.time_ns >= recently_ns and evidence.raft_from(orphan, failure.sender).first_from(0)
     }
     own = [lost for lost in facts.unresolved if {lost.receiver} == sought or evidence.is_listed(lost.receiver)]
     return facts._replace(
         unreached=tuple(sorted((*facts.unreached, *own), key=lambda failure: failure.place)),
         unresolved=tuple(failure for failure in facts.unresolved if failure not in own),
     )
+
+
+def _sole_orphan(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
+    """Return the only sender that may be a member without its address."""
+    orphans = [server.name for server in facts.servers if _is_orphan(server.name, facts, evidence)]
+    return orphans[0] if len(orphans) == 1 else None
 
 
 def _is_orphan(name: ServerName, facts: ClusterFacts, evidence: Evidence) -> bool:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.thresholds import BLOCKED_NS, JUST_NOW_NS, RETRY_NS
 from raft_dissect.util.addresses import is_literal, is_place, split
 
@@ -54,7 +55,15 @@ def _may_be_meant(
     """Whether failed attempts may be meant for a server that sends from another address."""
     if lost.receiver == server.name:
         return lost.elsewhere or _is_elsewhere(server, lost)
-    return server.name not in leaders and _may_succeed(server, lost, lost.sender in leaders, facts, evidence)
+    if server.name in leaders:
+        return False
+    return _is_listed_at(server, lost, evidence) or _may_succeed(server, lost, lost.sender in leaders, facts, evidence)
+
+
+def _is_listed_at(server: ServerFact, lost: Unreached, evidence: Evidence) -> bool:
+    """Whether a member list gives a vacant address for the server's id."""
+    own = (member for listed in evidence.member_lists[-1:] for member in listed.members if member.id == server.name)
+    return lost.kind in _VACANT and any(lost.receiver in hosts_of(member) for member in own)
 
 
 def _is_proof(server: ServerFact, lost: Unreached, leaders: Container[ServerName], facts: ClusterFacts) -> bool:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.facts import ListMismatch, Roster, ServerFact
 from raft_dissect.cluster.facts.hosts import ListedServer
 from raft_dissect.cluster.servers.directory import hosts_of
+from raft_dissect.cluster.state.quorum import has_unmatched_names
 from raft_dissect.util.addresses import is_literal, split
 from raft_dissect.values import Member, Place
 
@@ -92,7 +93,7 @@ def _matched(
     listed: MemberList, facts: ClusterFacts, evidence: Evidence
 ) -> tuple[list[ListedServer], ListMismatch | None]:
     """Return the server for each member, or none if the list cannot be used."""
-    names = {member: name for member in listed.members if (name := _name(member, evidence)) is not None}
+    names = {member: name for member in listed.members if (name := _name(member, facts, evidence)) is not None}
     unresolved = [member for member in listed.members if member not in names]
     unlisted = [name for name in _present(listed, facts) if name not in names.values()]
     assumed = _by_elimination(unresolved, unlisted, evidence) or _leader_first(unresolved, unlisted, facts, evidence)
@@ -120,10 +121,13 @@ def _anonymous(name: ServerName, member: Member, evidence: Evidence) -> ListedSe
     return ListedServer(name, Member(min(evidence.directory.addresses(name), default=str(name)), member.role))
 
 
-def _name(member: Member, evidence: Evidence) -> ServerName | None:
+def _name(member: Member, facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
     """Return a member's name in the facts; None if it has a DNS name that nothing ties to an address."""
     name = evidence.directory.find(member)
-    return next(filter(is_literal, hosts_of(member)), None) if name is None else name
+    is_unplaced = name is not None and not any(map(is_literal, evidence.hosts(name)))
+    if name is None or (is_unplaced and facts.configuration and has_unmatched_names(facts, facts.configuration)):
+        return next(filter(is_literal, hosts_of(member)), None)
+    return name
 
 
 def _present(listed: MemberList, facts: ClusterFacts) -> list[ServerName]:
@@ -132,7 +136,7 @@ def _present(listed: MemberList, facts: ClusterFacts) -> list[ServerName]:
     names = [server.name for server in facts.servers if server.last_seen is not None and server.last_seen >= since]
     if not all(is_literal(split(member.address)[0]) for member in listed.members):
         names += [*(server.name for server in facts.servers), *(failure.receiver for failure in facts.unreached)]
-    return [name for name in dict.fromkeys(names) if name not in facts.former_names]
+    return [name for name in dict.fromkeys(names) if name not in facts.second_names]
 
 
 def _by_elimination(
