@@ -57,7 +57,7 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
         text = Description(f"does not have its address {own.address}", "no interface of its host has it")
         advice = Advice("restore that address, unless it is translated", "The other members know it only by that one.")
         yield _finding("address_missing", name, text, advice)
-    if view.unrouted:
+    if view.missing_routes.peers:
         yield _no_route(facts, view, name)
     if host.unusable_file is not None:
         text = Description(f"has an empty or damaged {host.unusable_file}", "its application cannot find the leader")
@@ -74,11 +74,12 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
 def _no_route(facts: ClusterFacts, view: HostView, name: ServerName) -> Finding:
     """Describe missing routes. If they concern no voter, they affect only those members."""
     fault, action = "no route to", "check `ip route` and `ip link` on its host"
-    if view.facts.lacks_carrier:
+    peers, lacks_carrier, ended = view.missing_routes
+    if lacks_carrier:
         fault, action = "no carrier on its link to", "check `ip link` on its host, its cable and its switch port"
-    names = view.unrouted if {*view.unrouted}.isdisjoint(voters_of(facts)) else (name, *view.unrouted)
-    text = Description(f"{server(name)} has {fault} {servers(view.unrouted)}")
-    return Finding.of("warning", "no_route", text, Advice(action), names, ())
+    names = peers if {*peers}.isdisjoint(voters_of(facts)) else (name, *peers)
+    text = Description(f"{server(name)} {'had' if ended else 'has'} {fault} {servers(peers)}")
+    return Finding.of("warning", "no_route", text, Advice(action), names, (), ended)
 
 
 def _storage(view: HostView, name: ServerName) -> Iterator[Finding]:

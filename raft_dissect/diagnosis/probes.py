@@ -82,7 +82,11 @@ def leave_loopback(member: Member) -> str:
     """Return the action that gives a member on loopback an address that other hosts can reach."""
     host = split(member.address)[0]
     is_explicit = is_loopback(host) or host == "localhost"
-    return "read `raft-dissect explain addresses`" if is_explicit else f"correct {host} in /etc/hosts"
+    return (
+        "read `raft-dissect explain addresses`"
+        if is_explicit
+        else f"correct {host} in /etc/hosts before its next start"
+    )
 
 
 def _failed_probes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:

@@ -380,8 +380,8 @@ class Dissection:
     def _inspected(self, facts: HostFacts, place: Place) -> None:
         """Keep an inspection. The newest member list is used; a supplied one only gets its resolved names."""
         key = facts.own and facts.own.address
-        first = self.inspections.pop(key).first if key in self.inspections else place
-        put(self.inspections, key, Inspection(facts, first, place), _MAX_HOSTS)
+        previous = self.inspections.pop(key, Inspection(facts, place, place))
+        put(self.inspections, key, previous.followed_by(facts, place), _MAX_HOSTS)
         newest = newest_members(self.inspections.values())
         if self.members is not None:
             resolved = {member.address: member.resolved for member in newest}

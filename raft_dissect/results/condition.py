@@ -213,9 +213,8 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     if found.leader is None:
         reason, advice = _why_no_leader_is_seen(facts, findings, steps)
         steps = tuple(step._replace(fault="") if step.fault == reason else step for step in steps)  # say it once
-        return known._replace(
-            reason=reason, next_step=_joined((*steps, *_stored_quorum(facts), *_hung_quorum(facts))) or advice
-        )
+        warnings = [lost for view in facts.hosts if (lost := _probed_quorum(facts, view))]
+        return known._replace(reason=reason, next_step=_joined((*steps, *warnings[:1])) or advice)
     if not steps and (unsure := _unsure(facts, found, known, found.leader.leader)) is not None:
         return unsure
     if found.state == "unknown" and found.members.lacking:
@@ -248,31 +247,25 @@ def _slow_followers(facts: ClusterFacts) -> list[str]:
 
 def _is_broken_voter(facts: ClusterFacts, view: HostView, findings: Sequence[Finding]) -> bool:
     """Whether a host proves a fault of its own voter, while the other voters could have a leader."""
-    kinds = [KINDS[finding.kind] for finding in findings if view.server in finding.servers]
+    kinds = [KINDS[finding.kind] for finding in findings if view.server in finding.servers and not finding.ended]
     is_broken = any(kind.is_direct for kind in kinds) and all(kind.subject != "outsider" for kind in kinds)
     return is_broken and view.server in voters_of(facts) and has_responding_quorum(facts, view)
 
 
-def _stored_quorum(facts: ClusterFacts) -> list[Step]:
-    """Warn a stopped voter of a lost quorum. That is not certain, because the roles may have changed since."""
-    view = facts.hosts[0] if facts.hosts else None
-    if view is None or not (view.is_stopped and view.probes) or has_responding_quorum(facts, view):
-        return []
-    if reaches_a_peer(view):
-        lost = Step("too few of its last known voters respond, so quorum is probably lost", "")
-        return [lost] if voters_of(facts) else []  # a joining server knows no roles
-    if lacks_address(facts, view):  # that explains the failed probes
-        return []
-    return [Step("its host reaches no other member", "check its link and firewall, and then the others")]
-
-
-def _hung_quorum(facts: ClusterFacts) -> list[Step]:
-    """Warn a running member of a lost quorum. A stalled handshake does not prove that Raft has stopped."""
-    probes = (probe for view in facts.hosts if not view.is_stopped for probe in view.probes)
-    failed = {name for name, probe in probes if probe.outcome in ("refused", "stalled")}
+def _probed_quorum(facts: ClusterFacts, view: HostView) -> Step | None:
+    """Warn of a lost quorum that is not proven: Raft may outlive a stalled handshake, and stored roles may be stale."""
     voters = {*voters_of(facts)}  # a joining server knows no roles
-    is_lost = bool(voters) and len(voters - failed) < majority(len(voters))
-    return [Step("too few voters respond, so quorum is probably lost", "")] if is_lost else []
+    if not view.is_stopped:
+        failed = {name for name, probe in view.probes if probe.outcome in ("refused", "stalled")}
+        is_lost = voters and len(voters - failed) < majority(len(voters))
+        return Step("too few voters respond, so quorum is probably lost", "") if is_lost else None
+    if not view.probes or has_responding_quorum(facts, view):
+        return None
+    if reaches_a_peer(view):
+        return Step("too few of its last known voters respond, so quorum is probably lost", "") if voters else None
+    if lacks_address(facts, view):  # that explains the failed probes
+        return None
+    return Step("its host reaches no other member", "check its link and firewall, and then the others")
 
 
 def _unsure(facts: ClusterFacts, found: Health, known: Condition, leader: ServerName) -> Condition | None:

@@ -164,6 +164,13 @@ class Inspection(NamedTuple):
     first: Place
     """The first inspection of this host, which marks the start of the capture there."""
     place: Place
+    restored: tuple[HostFacts, Place] | None = None
+    """If routes were missing earlier: the last facts that showed it, and when the routes were back."""
+
+    def followed_by(self, facts: HostFacts, place: Place) -> Inspection:
+        """Return the next inspection of the same host."""
+        is_restored = self.facts.unrouted and not facts.unrouted
+        return Inspection(facts, self.first, place, (self.facts, place) if is_restored else self.restored)
 
 
 def newest_members(inspections: Iterable[Inspection]) -> tuple[Member, ...]:

@@ -55,3 +55,9 @@ def test_events_name_the_cause_that_the_report_names(seed, kind):
     kinds = {event["kind"] for event in events if event["event"] == "finding_begun"}
     assert kind in kinds
     assert "firewall" not in kinds
+
+
+def test_a_cable_that_was_plugged_in_during_the_check_stays_in_the_report():
+    (capture,) = (TEST_DATA / "drills").glob("20442-*/*.pcapng.xz")
+    assert "had no carrier" in " ".join(run("report", str(capture)).out.split())
+    assert "carrier" not in run("health", str(capture)).out + run("health", "--local", str(capture)).out

@@ -30,6 +30,14 @@ class Attempts(NamedTuple):
     """If the server listens only on loopback: a host that is no member, and is refused at the same port."""
 
 
+class MissingRoutes(NamedTuple):
+    """The latest period in which a host could not send any packet to some members."""
+
+    peers: tuple[ServerName, ...] = ()
+    lacks_carrier: bool = False
+    ended: Place | None = None
+
+
 class HostView(NamedTuple):
     """A recent inspection of one host."""
 
@@ -47,8 +55,12 @@ class HostView(NamedTuple):
     """The servers that closed a connection to the leader in the last few seconds."""
     young_seconds: float | None = None
     """The age of the local server's process, if it is so young that it may be between two restarts of a loop."""
-    unrouted: tuple[ServerName, ...] = ()
-    """The members to which the host cannot send any packet."""
+    missing_routes: MissingRoutes = MissingRoutes()
+
+    @property
+    def unrouted(self) -> tuple[ServerName, ...]:
+        """The members to which the host cannot send any packet now."""
+        return () if self.missing_routes.ended else self.missing_routes.peers
 
     @property
     def is_stopped(self) -> bool:

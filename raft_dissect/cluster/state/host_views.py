@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.facts.hosts import Attempts, HostView
+from raft_dissect.cluster.facts.hosts import Attempts, HostView, MissingRoutes
 from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.hosts import is_sending
@@ -61,24 +61,26 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], end_ns: int) -
     probes = tuple((names[probe.address], probe) for probe in facts.probes or () if probe.address in names)
     age_ns = STABLE_NS if facts.process is None else max(end_ns - facts.process.started_ns, 0)
     young_seconds = age_ns / SECOND_NS if age_ns < STABLE_NS else None
-    return HostView(own, facts, inspection.first, inspection.place, probes, young_seconds=young_seconds)
+    faulty, ended = (facts, None) if facts.unrouted or not inspection.restored else inspection.restored
+    peers = tuple(name for address, name in names.items() if address in faulty.unrouted)
+    view = HostView(own, facts, inspection.first, inspection.place, probes)
+    return view._replace(young_seconds=young_seconds, missing_routes=MissingRoutes(peers, faulty.lacks_carrier, ended))
 
 
 def _attributed(view: HostView, facts: ClusterFacts, observations: Observations) -> HostView:
     """Keep what a host shows about its peers. A failed probe counts only if routes, addresses and links worked."""
-    unrouted = tuple(name for name, member in facts.listed if member.address in view.facts.unrouted)
-    if any(_exchanges_messages(facts, view, name) for name in unrouted):
-        unrouted = ()  # routing rules treat the server differently from the inspecting process
+    if any(_exchanges_messages(facts, view, name) for name in view.unrouted):
+        view = view._replace(missing_routes=MissingRoutes())  # routing rules treat the inspecting process differently
     rebound = {name for found in facts.rebindings if found.is_proven and not found.is_over for name in found.servers}
     losses = (loss for _, _, route in observations.all_routes() for loss in route.losses)
     is_lossy = any(view.place.time_ns - loss.place.time_ns <= _RECENT_NS for loss in losses)
     probes = tuple(
         (name, probe)
         for name, probe in view.probes
-        if probe.outcome == "responded" or (name not in unrouted and rebound.isdisjoint((name, view.server)))
+        if probe.outcome == "responded" or (name not in view.unrouted and rebound.isdisjoint((name, view.server)))
         if not (probe.outcome in ("timeout", "stalled") and is_lossy and is_sending(facts, name))
     )
-    return view._replace(probes=probes, unrouted=unrouted)
+    return view._replace(probes=probes)
 
 
 def _exchanges_messages(facts: ClusterFacts, view: HostView, peer: ServerName) -> bool:

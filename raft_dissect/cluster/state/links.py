@@ -83,8 +83,12 @@ def link_faults(facts: ClusterFacts, failed: Sequence[Outage], evidence: Evidenc
 def _is_unrouted(outage: Outage, facts: ClusterFacts, view: HostView) -> bool:
     """Whether a host lacks the route or the address for a link. It then looks as if it had a firewall."""
     ends = outage.sender, outage.receiver
-    is_lacking = any(end in view.unrouted for end in ends) or lacks_address(facts, view)
-    return view.server in ends and outage.ended is None and is_lacking
+    if view.server not in ends:
+        return False
+    peers, _, restored = view.missing_routes
+    if restored is not None and outage.ended is not None:
+        return outage.first < restored and any(end in peers for end in ends)
+    return outage.ended is None and (any(end in view.unrouted for end in ends) or lacks_address(facts, view))
 
 
 def _lossy_links(evidence: Evidence) -> list[LinkFault]:
