@@ -695,11 +695,6 @@ def explain_command(findings: Iterable[Finding]) -> str | None:
     return f"raft-dissect explain {' '.join(with_steps)}" if with_steps else None
 
 
-def is_observed_now(finding: Finding) -> bool:
-    """Whether a host or a probe shows a finding at the end of the capture."""
-    return KINDS[finding.kind].is_direct and finding.ended is None
-
-
 def is_ongoing(finding: Finding) -> bool:
     """Whether a finding is known to be ongoing at the end of the capture."""
     parts: tuple[Finding | Effect, ...] = (finding, *finding.effects)

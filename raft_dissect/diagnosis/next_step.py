@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.diagnosis.findings import Step
-from raft_dissect.diagnosis.kinds import KINDS, is_observed_now, is_ongoing
+from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 from raft_dissect.diagnosis.missing import rejection_before
 from raft_dissect.diagnosis.probes import leave_loopback
 from raft_dissect.diagnosis.words import bring_back, server, servers
@@ -60,8 +60,8 @@ def remarks(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) ->
     if health.leader is None:
         return ()
     members = health.members
-    direct = [finding for finding in findings if is_observed_now(finding) and _is_remark(finding, health)]
-    rest = {*members.others} - {name for finding in direct for name in finding.servers}
+    direct = [finding for finding in findings if KINDS[finding.kind].is_direct and _is_remark(finding, health)]
+    rest = {*members.others} - {name for finding in direct if not finding.ended for name in finding.servers}
     lasting = [
         finding
         for finding in findings
@@ -78,7 +78,7 @@ def _direct(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Finding]:
     """Return the findings from hosts, then those from probes, unless the traffic shows more about the probed server."""
     explicit = (absence for absence in facts.absences if absence.evidence != "probe" and not absence.is_vague)
     observed = {absence.server for absence in explicit if not absence.ended}
-    direct = [finding for finding in findings if is_observed_now(finding)]
+    direct = [finding for finding in findings if KINDS[finding.kind].is_direct and finding.ended is None]
     probed = [finding for finding in direct if finding.kind == "probe_failed"]
     own = [finding for finding in direct if finding not in probed]
     explained = {finding.servers[0] for finding in own if KINDS[finding.kind].subject != "certificate"}

@@ -47,6 +47,7 @@ def peer_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     """Yield what one host has found out about all members, its own included."""
     yield from _addresses(facts, view)
     yield from _failed_probes(facts, view)
+    yield from _past_refusals(facts, view)
     yield from _silent_standbys(facts, view)
     yield from certificate_faults(facts, view)
     yield from _unready(facts, view)
@@ -102,6 +103,15 @@ def _failed_probes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
         is_known = name in inspected or (name == view.server and probe.outcome != "stalled")
         if probe.outcome != "responded" and not (is_known or (name in returned and is_sending(facts, name))):
             yield _failed_probe(facts, view, name, probe)
+
+
+def _past_refusals(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
+    """Yield the outages that only probes have shown. At a follower, they are the only sign of a restart loop."""
+    for name, back in view.reopened:
+        if not facts.absences_of(name, view.first, back):
+            text = Description(f"{server(name)} refused connections during the check", "it responds again")
+            advice = Advice("check its log, unless a restart was planned")
+            yield _warning("probe_failed", [name], text, advice)._replace(ended=back)
 
 
 def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:

@@ -166,11 +166,17 @@ class Inspection(NamedTuple):
     place: Place
     restored: tuple[HostFacts, Place] | None = None
     """If routes were missing earlier: the last facts that showed it, and when the routes were back."""
+    reopened: tuple[tuple[str, Place], ...] = ()
+    """The addresses that refused an earlier probe, and since when they have responded."""
 
     def followed_by(self, facts: HostFacts, place: Place) -> Inspection:
         """Return the next inspection of the same host."""
-        is_restored = self.facts.unrouted and not facts.unrouted
-        return Inspection(facts, self.first, place, (self.facts, place) if is_restored else self.restored)
+        restored = (self.facts, place) if self.facts.unrouted and not facts.unrouted else self.restored
+        refused = {probe.address: place for probe in self.facts.probes or () if probe.outcome == "refused"}
+        since = dict(self.reopened) | refused
+        responding = (probe.address for probe in facts.probes or () if probe.outcome == "responded")
+        reopened = tuple((address, since[address]) for address in responding if address in since)
+        return Inspection(facts, self.first, place, restored, reopened)
 
 
 def newest_members(inspections: Iterable[Inspection]) -> tuple[Member, ...]:

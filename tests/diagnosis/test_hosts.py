@@ -595,3 +595,14 @@ def test_events_do_not_prolong_what_one_inspection_saw_at_the_start(tmp_path):
     starting, path = host(2, process=RUNNING._replace(is_listening=False)), tmp_path / "live.pcapng"
     path.write_bytes(b"".join(pcapng_file([inspected(starting), *FOLLOWING], 1)))
     assert _begun(str(path)) == []
+
+
+@pytest.mark.parametrize(("peer", "has_doubts"), [(3, True), (4, False)], ids=["voter", "stand-by"])
+def test_a_follower_remembers_that_a_peer_refused_an_earlier_probe(tmp_path, peer, has_doubts):
+    roles, path = (*THREE, "standby"), tmp_path / "health.pcapng"
+    first, last = host(2, roles, probes={peer: "refused"}), host(2, roles, probes={})
+    path.write_bytes(b"".join(pcapng_file([inspected(first), *FOLLOWING, inspected(last, 10)], 1)))
+    line = run("health", str(path)).out
+    assert f"node{peer} {'restarted or disconnected' if has_doubts else 'refused connections'}" in line
+    assert "no fault found" not in line
+    assert conditions(api.analyze(path))[0].has_doubts == has_doubts

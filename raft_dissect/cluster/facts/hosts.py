@@ -56,6 +56,8 @@ class HostView(NamedTuple):
     young_seconds: float | None = None
     """The age of the local server's process, if it is so young that it may be between two restarts of a loop."""
     missing_routes: MissingRoutes = MissingRoutes()
+    reopened: tuple[tuple[ServerName, Place], ...] = ()
+    """The peers that refused an earlier probe, and since when they have responded."""
 
     @property
     def unrouted(self) -> tuple[ServerName, ...]:

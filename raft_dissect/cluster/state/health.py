@@ -113,6 +113,7 @@ def is_unstable(facts: ClusterFacts, name: ServerName) -> bool:
     returns = [found.ended for found in facts.absences if found.server == name and found.kind == "down" and found.ended]
     refusals = [lost.last for lost in facts.unreached if (lost.receiver, lost.kind) == (name, "refused")]
     if facts.hosts:
+        returns += [back for view in facts.hosts for peer, back in view.reopened if peer == name]
         return name in facts.hosts[0].disconnected or any(place > since for place in (*returns, *refusals))
     is_repeated = any(
         last > since and last.time_ns - before.time_ns < STARTING_NS for before, last in pairwise(returns)

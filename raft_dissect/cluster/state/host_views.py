@@ -63,7 +63,8 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], end_ns: int) -
     young_seconds = age_ns / SECOND_NS if age_ns < STABLE_NS else None
     faulty, ended = (facts, None) if facts.unrouted or not inspection.restored else inspection.restored
     peers = tuple(name for address, name in names.items() if address in faulty.unrouted)
-    view = HostView(own, facts, inspection.first, inspection.place, probes)
+    reopened = tuple((names[at], since) for at, since in inspection.reopened if names.get(at, own) != own)
+    view = HostView(own, facts, inspection.first, inspection.place, probes, reopened=reopened)
     return view._replace(young_seconds=young_seconds, missing_routes=MissingRoutes(peers, faulty.lacks_carrier, ended))
 
 
@@ -80,7 +81,7 @@ def _attributed(view: HostView, facts: ClusterFacts, observations: Observations)
         if probe.outcome == "responded" or (name not in view.unrouted and rebound.isdisjoint((name, view.server)))
         if not (probe.outcome in ("timeout", "stalled") and is_lossy and is_sending(facts, name))
     )
-    return view._replace(probes=probes)
+    return view._replace(probes=probes, reopened=tuple(found for found in view.reopened if found[0] not in rebound))
 
 
 def _exchanges_messages(facts: ClusterFacts, view: HostView, peer: ServerName) -> bool:
