@@ -40,9 +40,10 @@ _ADVICE = {
     ),
     11: _CORRUPT,
     13: Advice("check the free space on {names} with `df -h`, and the database's `PRAGMA max_page_count`"),
+    23: Advice("compare `fs.aio-nr` with `fs.aio-max-nr` on {names}", "Raft has reached a limit of the system."),
     26: _CORRUPT,
 }
-"""Advice, keyed by SQLite's primary result code."""
+"""Advice, keyed by SQLite's primary result code. 23 is RAFT_TOOMANY, which dqlite passes on."""
 
 
 def locked_databases(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:

@@ -61,8 +61,13 @@ _USUAL_WRITES = frozenset((b"INSERT", b"UPDATE", b"DELETE", b"REPLAC", b"\nINSER
 _BUSY, _BUSY_SNAPSHOT = 5, 517
 _LEADERSHIP = (10250, 10506)
 """The "not leader" and "leadership lost" codes, which dqlite reports as extended I/O errors."""
-_STORAGE = (7, 8, 10, 11, 13, 14, 26)
-"""SQLite's primary codes NOMEM, READONLY, IOERR, CORRUPT, FULL, CANTOPEN and NOTADB."""
+_STORAGE = (2, 3, 7, 8, 10, 11, 13, 14, 15, 22, 26)
+"""SQLite's primary codes that no statement is to blame for.
+
+INTERNAL, PERM, NOMEM, READONLY, IOERR, CORRUPT, FULL, CANTOPEN, PROTOCOL, NOLFS and NOTADB.
+"""
+_DONE = "no more rows available"
+"""SQLite's message after a successful statement. With it, the commit has failed, and the code may be any of Raft's."""
 
 
 def _effect(body: bytes) -> int:
@@ -91,13 +96,13 @@ def _usual_effect(body: bytes) -> int:
     return _WRITE if body[_HEAD:14] in _USUAL_WRITES else _effect(body)
 
 
-def _fault(code: int) -> Fault | None:
+def _fault(code: int, message: str) -> Fault | None:
     """Classify an error; None for an application error, such as a constraint violation."""
     if code in _LEADERSHIP:
         return "leadership"
     if code & 0xFF == _BUSY and code != _BUSY_SNAPSHOT:
         return "locked"
-    return "storage" if code & 0xFF in _STORAGE else None
+    return "storage" if code & 0xFF in _STORAGE or message == _DONE else None
 
 
 def _error(response: bytes) -> tuple[int, str]:
@@ -292,7 +297,7 @@ class ClientTurns:
         if session.type not in (_PREPARE, *client_activity.EXECUTING):
             return False  # a refused configuration change has the code of a locked database
         code, message = _error(response)
-        request, fault, server = session.request(), _fault(code), session.server
+        request, fault, server = session.request(), _fault(code, message), session.server
         effect = _effect(request.body)
         if fault in ("storage", "leadership") or (fault is None and effect in (_COMMIT, _ROLLBACK)):
             session.in_transaction = session.has_changes = False

@@ -162,6 +162,8 @@ def test_writes_fail_without_a_quorum() -> None:
         (13, "database or disk is full", "df -h"),
         (8, "attempt to write a readonly database", "read-only"),
         (778, "disk I/O error", "dmesg"),
+        (23, "no more rows available", "fs.aio-max-nr"),
+        (18, "no more rows available", "dmesg"),
     ],
 )
 def test_writes_that_keep_failing_are_reported_with_their_error(code: int, message: str, advice: str) -> None:
@@ -194,11 +196,12 @@ def test_a_successful_write_ends_the_failures() -> None:
     ("times", "error", "state"),
     [
         (every_second(1000), failure(2067, "UNIQUE constraint failed: t.v"), "healthy"),
+        (every_second(1000), failure(23, "not authorized"), "healthy"),
         (every_second(1000), failure(1, "no such table: t"), "healthy"),
         (range(18_000, END, 100), FULL, "unknown"),
         (range(18_000, END, 100), LOCKED, "unknown"),
     ],
-    ids=["constraint", "syntax", "brief-full", "brief-lock"],
+    ids=["constraint", "authorizer", "syntax", "brief-full", "brief-lock"],
 )
 def test_errors_of_the_application_and_brief_failures_are_no_fault(times: range, error: bytes, state: str) -> None:
     """Writes that have only just begun to fail leave the state in doubt."""
