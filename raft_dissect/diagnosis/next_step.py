@@ -65,7 +65,8 @@ def remarks(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) ->
     lasting = [
         finding
         for finding in findings
-        if is_ongoing(finding) and not (KINDS[finding.kind].is_direct or _is_about_catch_up(finding))
+        if is_ongoing(finding) and not KINDS[finding.kind].is_direct
+        if is_stuck(finding) or not _is_about_catch_up(finding)
         if _affects_only_non_voters(finding, members._replace(others=tuple(rest)))
     ]
     missing = tuple(absence for absence in facts.absences if absence.server in rest and absence.is_current)
@@ -147,6 +148,11 @@ def _faults(
             remedy = None if kind.may_be_stranger or is_either_end else kind.remedy
             yield _with_reason(finding) if remedy is None else _about(finding.servers[0], remedy)
             covered.update(finding.servers[:1])
+
+
+def is_stuck(finding: Finding) -> bool:
+    """Whether a finding says that its first server will not catch up by itself."""
+    return _is_about_catch_up(finding) and finding.severity == "problem"
 
 
 def _is_about_catch_up(finding: Finding) -> bool:

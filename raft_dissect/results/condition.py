@@ -18,7 +18,7 @@ from raft_dissect.cluster.state.writes import current_slow_stores
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
-from raft_dissect.diagnosis.next_step import capture_at, next_steps, receiving, refusing_outsiders, remarks
+from raft_dissect.diagnosis.next_step import capture_at, is_stuck, next_steps, receiving, refusing_outsiders, remarks
 from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.results.members import MemberState, member_states
@@ -134,6 +134,7 @@ def condition(
     has_quorum = False if found.state == "no_leader" else is_led or None
     others = () if found.members is None else found.members.others
     behind = {backlog.follower for backlog in facts.backlogs} | {r.server for r in found.table if r.state == "lagging"}
+    behind -= {finding.servers[0] for finding in lasting if is_stuck(finding)}  # the remarks name these
     return rendered(found)._replace(
         absences=tuple(absence for absence in absences.values() if absence.server != found.leader),
         findings=lasting,

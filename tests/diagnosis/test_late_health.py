@@ -61,3 +61,9 @@ def test_a_cable_that_was_plugged_in_during_the_check_stays_in_the_report():
     (capture,) = (TEST_DATA / "drills").glob("20442-*/*.pcapng.xz")
     assert "had no carrier" in " ".join(run("report", str(capture)).out.split())
     assert "carrier" not in run("health", str(capture)).out + run("health", "--local", str(capture)).out
+
+
+def test_a_reinstalled_stand_by_is_not_said_to_be_catching_up():
+    line = run("health", str(TEST_DATA / "reported" / "reinstalled-standby.health.pcapng.xz")).out
+    assert "server 10.77.0.2 has an empty log" in line
+    assert "still catching up" not in line
