@@ -166,3 +166,15 @@ def test_followers_with_unresolved_names_are_not_said_to_be_silent():
     report = api.analyze(folder / "at1.process.late.pcapng.xz", members=folder / "at1.cluster.yaml")
     assert conditions(report)[0].members.unseen == ()
     assert report.clusters[0].list_mismatch.problem == "unresolved"
+
+
+@pytest.mark.parametrize(
+    ("view", "cause"),
+    [
+        pytest.param("1379-*/at2.wire.*", "a firewall drops them", id="only the port is closed"),
+        pytest.param("15034-*/at2.wire.late.*", "a firewall or a partition drops them", id="a partition"),
+    ],
+)
+def test_unanswered_attempts_prove_a_firewall_only_if_other_connections_work(view, cause):
+    (capture,) = (TEST_DATA / "drills").glob(view)
+    assert any(cause in finding.text for finding in api.analyze(capture).findings)

@@ -91,10 +91,14 @@ def renamed(blocks: Sequence[Block], new_hosts: Mapping[str, str], new_ids: Mapp
     packed = {IPv4Address(old).packed: IPv4Address(new).packed for old, new in new_hosts.items()}
     words = {old.encode(): new.encode() for old, new in new_hosts.items()}
     words |= {struct.pack("<Q", old): struct.pack("<Q", new) for old, new in new_ids.items()}
+    decimal = {b"%d" % old: b"%d" % new for old, new in new_ids.items()}
     pattern = re.compile(b"|".join([_HOST.pattern, *(re.escape(struct.pack("<Q", old)) for old in new_ids)]))
 
     def in_text(data: bytes) -> bytes:
         return pattern.sub(lambda match: words.get(match[0], match[0]), data)
+
+    def in_comment(data: bytes) -> bytes:
+        return re.sub(rb"\d+", lambda match: decimal.get(match[0], match[0]), in_text(data))
 
     def in_packet(ethertype: bytes, data: bytes) -> tuple[bytes, bytes]:
         offsets = {_ARP: [14, 24], _IPV4: [12, 16, *([40, 44] if data[9] == _ICMP else [])]}.get(ethertype, [])
@@ -103,7 +107,7 @@ def renamed(blocks: Sequence[Block], new_hosts: Mapping[str, str], new_ids: Mapp
             changed[at : at + 4] = packed.get(data[at : at + 4], data[at : at + 4])
         return ethertype, bytes(changed)
 
-    return [_rewritten(block, in_packet, in_text) for block in _in_streams(blocks, in_text)]
+    return [_rewritten(block, in_packet, in_comment) for block in _in_streams(blocks, in_text)]
 
 
 def ipv6_host(host: str) -> str:
