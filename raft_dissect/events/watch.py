@@ -293,7 +293,7 @@ class Watch:
         self._leader_ns = {analysis: self._leader_ns.get(analysis, 0) for analysis in estimates.facts}
         is_settled, horizon = bool(estimates.facts), Horizon(now_ns, self._complete_ns, is_last)
         for number, (analysis, facts) in enumerate(estimates.facts.items()):
-            for leadership in facts.leaders:
+            for leadership in facts.leaders if facts.estimated else ():  # a sole voter sends nothing
                 if leadership.first.time_ns > self._leader_ns[analysis]:
                     self._leader_ns[analysis] = leadership.first.time_ns
                     yield ClusterEvent("leader_estimated", leadership.first, EstimatedLeader(leadership.leader), number)

@@ -606,3 +606,7 @@ def test_a_follower_remembers_that_a_peer_refused_an_earlier_probe(tmp_path, pee
     assert f"node{peer} {'restarted or disconnected' if has_doubts else 'refused connections'}" in line
     assert "no fault found" not in line
     assert conditions(api.analyze(path))[0].has_doubts == has_doubts
+
+
+def test_events_claim_no_encrypted_traffic_for_a_sole_voter(capture):
+    assert run("events", capture(host(1, ("voter",)))).out == ""
