@@ -61,11 +61,8 @@ _USUAL_WRITES = frozenset((b"INSERT", b"UPDATE", b"DELETE", b"REPLAC", b"\nINSER
 _BUSY, _BUSY_SNAPSHOT = 5, 517
 _LEADERSHIP = (10250, 10506)
 """The "not leader" and "leadership lost" codes, which dqlite reports as extended I/O errors."""
-_STORAGE = (2, 3, 7, 8, 10, 11, 13, 14, 15, 22, 26)
-"""SQLite's primary codes that no statement is to blame for.
-
-INTERNAL, PERM, NOMEM, READONLY, IOERR, CORRUPT, FULL, CANTOPEN, PROTOCOL, NOLFS and NOTADB.
-"""
+_STORAGE = (7, 8, 10, 11, 13, 14, 26)
+"""SQLite's primary codes NOMEM, READONLY, IOERR, CORRUPT, FULL, CANTOPEN and NOTADB."""
 _DONE = "no more rows available"
 """SQLite's message after a successful statement. With it, the commit has failed, and the code may be any of Raft's."""
 

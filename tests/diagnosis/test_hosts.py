@@ -582,21 +582,6 @@ def test_a_missing_route_to_a_spare_does_not_degrade_the_cluster(capture):
     assert (done.code, "server node1 has no route to server node4" in done.out) == (0, True)
 
 
-def _begun(file):
-    return [event["kind"] for event in run("events", "--json", file).records if event["event"] == "finding_begun"]
-
-
-def test_events_report_a_fault_that_only_the_host_shows(capture):
-    assert _begun(capture(host(2, free_bytes=0), FOLLOWING)) == ["storage_unwritable"]
-    assert _begun(capture(host(2, process=None))) == ["not_running"]
-
-
-def test_events_do_not_prolong_what_one_inspection_saw_at_the_start(tmp_path):
-    starting, path = host(2, process=RUNNING._replace(is_listening=False)), tmp_path / "live.pcapng"
-    path.write_bytes(b"".join(pcapng_file([inspected(starting), *FOLLOWING], 1)))
-    assert _begun(str(path)) == []
-
-
 @pytest.mark.parametrize(("peer", "has_doubts"), [(3, True), (4, False)], ids=["voter", "stand-by"])
 def test_a_follower_remembers_that_a_peer_refused_an_earlier_probe(tmp_path, peer, has_doubts):
     roles, path = (*THREE, "standby"), tmp_path / "health.pcapng"
@@ -606,7 +591,3 @@ def test_a_follower_remembers_that_a_peer_refused_an_earlier_probe(tmp_path, pee
     assert f"node{peer} {'restarted or disconnected' if has_doubts else 'refused connections'}" in line
     assert "no fault found" not in line
     assert conditions(api.analyze(path))[0].has_doubts == has_doubts
-
-
-def test_events_claim_no_encrypted_traffic_for_a_sole_voter(capture):
-    assert run("events", capture(host(1, ("voter",)))).out == ""

@@ -126,7 +126,7 @@ class ClusterFacts(NamedTuple):
         return {found.server for found in self.rebindings if found.basis == "raft" and found.successor != found.server}
 
     @property
-    def second_names(self) -> set[ServerName]:
+    def aliases(self) -> set[ServerName]:
         """The names that must not be counted, because their member also appears under another one."""
         former = self.former_names
         proven = (found for found in self.rebindings if found.is_proven and found.server not in former)

@@ -289,7 +289,7 @@ def _is_selective(outage: Outage, evidence: Evidence) -> bool:
     last_ns = last.time_ns - thresholds.TOGETHER_NS if outage.ended else evidence.end.time_ns
     if evidence.drops.within(first_ns - thresholds.RETRY_NS, last_ns):
         return False  # retransmitted data looks new after a gap in the capture
-    for client, listener in (outage[:2], outage[1::-1]):
+    for client, listener in ((outage.sender, outage.receiver), (outage.receiver, outage.sender)):
         answered = evidence.at_port(listener, "served", client) | evidence.at_port(listener, "refused", client)
         if answered.within(first_ns, last_ns):
             return True

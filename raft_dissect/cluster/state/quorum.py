@@ -165,5 +165,5 @@ def _participants(facts: ClusterFacts) -> tuple[ServerName, ...]:
     addressed |= {pair.follower for pair in facts.replication} - tried
     addressed |= {name for fault in facts.link_faults for name in (fault.sender, fault.receiver)}
     addressed |= {server.name for server in facts.servers if facts.estimated}
-    old = facts.second_names
+    old = facts.aliases
     return (*sorted(sending - old, key=str), *sorted(addressed - sending - old, key=str))

@@ -136,7 +136,8 @@ def _present(listed: MemberList, facts: ClusterFacts) -> list[ServerName]:
     names = [server.name for server in facts.servers if server.last_seen is not None and server.last_seen >= since]
     if not all(is_literal(split(member.address)[0]) for member in listed.members):
         names += [*(server.name for server in facts.servers), *(failure.receiver for failure in facts.unreached)]
-    return [name for name in dict.fromkeys(names) if name not in facts.second_names]
+    aliases = facts.aliases
+    return [name for name in dict.fromkeys(names) if name not in aliases]
 
 
 def _by_elimination(
