@@ -130,6 +130,7 @@ class Analysis:
             self.reach.notice(event)
         elif isinstance(event, ProcessEvent):
             self.change_count += 1
+            self.servers.traced(event.hosts)
             self.reach.process(event)
         elif isinstance(event, Diagnostic) and event.message is None:
             self._data_lost(event)

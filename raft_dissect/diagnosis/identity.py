@@ -41,13 +41,20 @@ def two_hosts(facts: ClusterFacts) -> Iterator[Finding]:
 def moved(facts: ClusterFacts) -> Iterator[Finding]:
     """Report servers that have moved while other members still try their old address."""
     proven = (move for move in facts.rebindings if move.is_proven)
-    # A handshake identifies the server, and a MAC address its host. Vote requests alone are the weakest evidence.
-    by_strength = sorted(proven, key=lambda move: 1 if move.basis != "raft" else 2 * (move.successor == move.server))
+    by_strength = sorted(proven, key=lambda move: _strength(facts, move))
     for move, lost in {move.server: (move, move.lost) for move in by_strength if move.lost}.values():
         if move.basis != "raft":
             yield with_lost_leader(facts, _has_new_address(move, lost))
         elif found := facts.server(move.successor or move.server):
             yield with_lost_leader(facts, _sends_from_elsewhere(facts, found, lost))
+
+
+def _strength(facts: ClusterFacts, move: Rebinding) -> int:
+    """A handshake identifies the server, and a MAC address its host. Vote requests alone are the weakest evidence."""
+    if move.basis != "raft":
+        return 1
+    known = facts.server(move.server)
+    return 2 if known and known.known_by != "inferred" and move.successor == move.server else 0
 
 
 def _sends_from_elsewhere(facts: ClusterFacts, found: ServerFact, lost: Unreached) -> Finding:
@@ -59,6 +66,8 @@ def _sends_from_elsewhere(facts: ClusterFacts, found: ServerFact, lost: Unreache
     outcome = "connections are refused" if lost.kind == "refused" else "nothing responds"
     leads = latest is not None and latest.leader == lost.sender
     caller = f"{'leader' if leads else 'server'} {reference(lost.sender)}"
+    if lost.sender == found.name:
+        caller = "its own host"
     stale = f"at {address}, but {caller} still connects to {lost.address}, where {outcome}"
     description = (
         Description(f"{server(names[0])} is now {stale}")

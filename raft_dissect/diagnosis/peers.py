@@ -64,7 +64,7 @@ def _lost_at(facts: ClusterFacts, moment: Place) -> _Lost | None:
     """Return the lost peers, if no single one explains why no leader is visible."""
     own = {
         facts.vantage,
-        *(found.server for found in facts.rebindings if found.is_proven and facts.vantage in found.servers),
+        *(found.server for found in facts.rebindings if facts.vantage in found.servers),
     }
     missing = {a.server: a for a in facts.absences if a.overlaps(moment, moment) and a.server not in own}
     sought = {lost.address: lost.place for lost in unresolved_members(facts)} if moment == _NOW else {}

@@ -114,6 +114,7 @@ class Gate:
         name = _member(emitted.server, facts)
         seen = facts.last_seen(name)
         is_missing = not all(_is_over(found, facts, horizon) for found in facts.absences if found.server == name)
+        is_missing |= any(found.is_proven and not found.is_over for found in facts.rebindings if name in found.servers)
         ended = None if is_missing or seen is None or seen <= emitted.place else emitted.ended or seen
         emitted = self._absences[key] = emitted._replace(server=name, ended=ended)
         if ended is not None and _is_over(emitted, facts, horizon):

@@ -61,7 +61,7 @@ class ServerNames:
     def learn_from(self, analyses: Iterable[Analysis]) -> ServerNames:
         """Record the servers that running analyses have found so far, and return `self`."""
         return self.learn(
-            (server.name, _or_host(server.addresses or [server.host], server.sending_host))
+            (server.name, _or_host(analysis.servers.addresses_of(server), server.sending_host))
             for analysis in analyses
             for server in analysis.servers.all()
         )

@@ -161,6 +161,34 @@ def test_a_member_with_two_addresses_counts_once_in_a_cluster_of_three(view, kin
     assert {finding.kind for finding in condition.findings} - {"peers_down"} == {kind}
 
 
+def test_a_member_that_is_refused_at_its_listed_address_is_not_also_down():
+    (capture,) = TEST_DATA.glob("drills/22219-*/at1.health.late*")
+    found = findings(capture)
+    assert found["address_missing"]["text"].startswith("Server 3137911757892407475 does not have its address")
+    assert "server_down" not in found
+    assert "server 10.77.0.1 does not have" in run("health", str(capture)).out
+
+
+def test_a_host_that_may_have_lost_the_refusing_address_reports_no_stop_and_no_return():
+    events = run("events", "--json", str(TEST_DATA / "reported" / "own-address-refused.pcap.xz")).records
+    assert [event["kind"] for event in events if event["event"] in ("server_missing", "server_back")] == [
+        "unresponsive"
+    ]
+
+
+@pytest.mark.parametrize("seed", [20266, 20276])
+def test_two_addresses_with_one_mac_address_are_one_member_without_proof_of_a_fault(seed):
+    (capture,) = TEST_DATA.glob(f"drills/{seed}-*/at?.wire.late*")
+    (condition,) = conditions(api.analyze(capture))
+    assert sorted(row.server for row in condition.table) == ["fd77::1", "fd77::2", "fd77::3"]
+
+
+def test_a_traced_process_is_one_server_at_its_old_and_its_new_address():
+    (capture,) = TEST_DATA.glob("drills/9632-*/at1.process+wire.late*")
+    assert len(api.analyze(capture).clusters[0].servers) == 3
+    assert "server 10.77.0.1 is now at 10.77.0.101" in run("health", str(capture)).out
+
+
 def test_followers_with_unresolved_names_are_not_said_to_be_silent():
     (folder,) = (TEST_DATA / "drills").glob("20201-*")
     report = api.analyze(folder / "at1.process.late.pcapng.xz", members=folder / "at1.cluster.yaml")

@@ -18,7 +18,7 @@ from tests.support.paths import TEST_DATA
         pytest.param(
             20334, "degraded", "fd77::1 is on the host of server fd77::2", id="another host refuses the probe"
         ),
-        pytest.param(20345, "degraded", "seems to have moved", id="a member is not at its listed address"),
+        pytest.param(20345, "degraded", "server 10.77.0.2 has moved", id="a member is not at its listed address"),
         pytest.param(20340, "degraded", "the MTU", id="large packets are lost"),
         pytest.param(20429, "unknown", "quorum is probably lost", id="two of three voters hang"),
         pytest.param(20402, "unknown", "server fd77::1 has no route to", id="blackhole routes"),

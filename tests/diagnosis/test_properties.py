@@ -50,6 +50,7 @@ _ALWAYS = {
         "10640-",
         "13164-",
         "5108-",
+        "9155-",
         "new-address-ipv6",
         "virtual-address-slow-timers",
     ),

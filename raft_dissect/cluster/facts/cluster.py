@@ -129,8 +129,10 @@ class ClusterFacts(NamedTuple):
     def aliases(self) -> set[ServerName]:
         """The names that must not be counted, because their member also appears under another one."""
         former = self.former_names
-        proven = (found for found in self.rebindings if found.is_proven and found.server not in former)
-        return former.union(*(found.servers - {found.server} for found in proven))
+        # Even without proof of a fault, a successor is the same host or process.
+        return former.union(
+            *(found.servers - {found.server} for found in self.rebindings if found.server not in former)
+        )
 
     @property
     def timing(self) -> Timing:

@@ -147,12 +147,14 @@ class Reachability:
     def facts(self, server_at: Callable[[str, int | None], ServerName | None]) -> tuple[Unreached, ...]:
         """Return the failures between servers in chronological order.
 
-        `server_at` returns the name of the server at a given host and port.
+        `server_at` returns the name of the server at a given host and port. A server's attempts to reach itself count
+        only if they are neighbour requests, which show that it has lost its address.
         """
         before, self._named = self._named, {}
         for key, kept in self._found.items():
             sender, receiver = server_at(key[0], None), server_at(*key[1:])
-            if sender is not None and receiver is not None and sender != receiver:
+            is_neighbour_request = key[2] is None and key[0] != key[1]
+            if sender is not None and receiver is not None and (sender != receiver or is_neighbour_request):
                 known, named = (sender, receiver, *kept), before.get(key)
                 if named is None or named[0] != known:
                     named = known, [Unreached(sender, receiver, *failure[2:]) for failure in kept]

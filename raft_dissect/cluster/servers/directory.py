@@ -13,7 +13,8 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.facts import TwoHosts
-from raft_dissect.util.addresses import canonical, is_literal, port_number, split
+from raft_dissect.util.addresses import canonical, is_literal, is_loopback, port_number, split
+from raft_dissect.util.bounded import put
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint
 
@@ -76,6 +77,8 @@ class Directory:
         self._sources: dict[ServerName, list[_Source]] = {}  # oldest first
         self._added: dict[ServerName, Place] = {}
         self._dns_names: dict[str, str] = {}  # by host
+        self._listed: Sequence[Member] = ()
+        self._process_hosts: dict[str, tuple[str, ...]] = {}  # by each of them
 
     # Recording
 
@@ -94,11 +97,21 @@ class Directory:
             self._changed()
 
     def resolves(self, members: Sequence[Member]) -> None:
-        """Bind each host to which exactly one member's DNS name resolves. This is the weakest kind of binding."""
+        """Bind the ids and the unambiguous DNS names of a member list. This is the weakest kind of binding."""
+        self._listed = members
+        self._changed()
         users = Counter(host for member in members for host in set(hosts_of(member)))
         self._dns_names = {
             host: name for name, *hosts in map(hosts_of, members) for host in hosts if users[host] == 1 and host != name
         }
+
+    def traced(self, hosts: Sequence[str]) -> bool:
+        """Bind the addresses of one process to each other, and return whether that is new."""
+        own = tuple(host for host in hosts if not is_loopback(host))
+        new = [host for host in own if self.same_process(host) != own]
+        for host in new:
+            put(self._process_hosts, host, own)
+        return bool(new)
 
     def sends(self, name: ServerName, host: str, *, is_stated: bool = False) -> bool:
         """Bind a source host, and return whether that is new. `is_stated` means that a message has the server's id."""
@@ -147,9 +160,17 @@ class Directory:
 
     def stated_on(self, host: str) -> set[ServerName | None]:
         """Return the servers that stated their id from a host, or else those that advertise an address on it."""
-        senders = self._senders.get(host, {})
-        advertised = self._advertised.get(host) or self._advertised.get(self._dns_names.get(host, host), {})
-        return {*filter(senders.get, senders)} or {known[0].id for known in advertised.values()}
+        for own in (host, *self._process_hosts.get(host, ())):
+            senders = self._senders.get(own, {})
+            advertised = self._advertised.get(own) or self._advertised.get(self._dns_names.get(own, own), {})
+            stated: set[ServerName | None] = {*filter(senders.get, senders)}
+            if stated or advertised:
+                return stated or {known[0].id for known in advertised.values()}
+        return set()
+
+    def same_process(self, host: str) -> tuple[str, ...]:
+        """Return all addresses of the traced process that uses a host; only that host if there is none."""
+        return self._process_hosts.get(host, (host,))
 
     def resolved(self, name: ServerName) -> list[str]:
         """Return the hosts to which a server's DNS name resolves, unless another server is known to be there."""
@@ -170,6 +191,11 @@ class Directory:
         """Return the addresses at which a server listens; if none is known, the cluster's ports on its hosts."""
         known = self._index.addresses.get(name)
         return known or [str(Endpoint(host, port)) for host in self.hosts(name) for port in self.ports]
+
+    def listens_elsewhere(self, name: ServerName, host: str) -> str | None:
+        """Return the address at which the peers expect a server, if none of its addresses is on the given host."""
+        known = self._index.addresses.get(name, ())
+        return None if any(host in (address, split(address)[0]) for address in known) else min(known, default=None)
 
     def duplicates(self) -> Iterator[TwoHosts]:
         """Yield each id that two hosts used at once.
@@ -222,7 +248,8 @@ class Directory:
         occupant = self.sender(host)
         if port is None:
             return occupant or (host if self._is_expected(host, observations) else None)
-        listener = self.listener(str(Endpoint(host, port)))
+        address = str(Endpoint(host, port))
+        listener = self.listener(address) or self._index.listeners.get(address)
         if listener is not None or port not in self.ports:
             return listener
         # A server that was seen only as a sender has no known address yet, or only a DNS name.
@@ -283,7 +310,7 @@ class Directory:
                 index.hosts[id_] = set()
                 if address not in self._listeners and address != host:  # LXD's placeholder `1` has no port
                     bindings.append((address, id_))
-        for address, name in bindings:
+        for address, name in (*bindings, *self._only_listed(bindings)):
             index.listeners.setdefault(address, name)
             index.addresses.setdefault(name, set()).add(address)
             occupants.setdefault(split(address)[0], set()).add(name)
@@ -294,6 +321,17 @@ class Directory:
                 (index.by_host[host],) = names
         index.ports.update(filter(None, map(port_number, index.listeners)))
         return index
+
+    def _only_listed(self, bindings: Sequence[tuple[str, ServerName]]) -> Iterator[tuple[str, ServerName]]:
+        """Yield the listed address of each sender whose messages have only its id, unless a known server is there."""
+        if not self._listed:
+            return
+        occupied = {*self._senders, *(split(address)[0] for address, _ in bindings)}
+        unbound = {name for senders in self._senders.values() for name in senders} - {name for _, name in bindings}
+        for member in self._listed:
+            hosts, port = [*filter(is_literal, hosts_of(member))], port_number(member.address)
+            if member.id and member.id in unbound and port and occupied.isdisjoint(hosts):
+                yield from ((str(Endpoint(host, port)), member.id) for host in hosts)
 
 
 def hosts_of(member: Member) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ from raft_dissect.values import Message, StreamOpened
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
+    from collections.abc import Collection, Iterable, Mapping, Sequence
 
     from raft_dissect import wire
     from raft_dissect.cluster.facts import KnownBy
@@ -79,10 +79,16 @@ class Identities:
                 self.joined(server)
 
     def listed(self, members: MemberList | None) -> None:
-        """Record the resolved DNS names of a member list."""
+        """Record the ids and the resolved DNS names of a member list."""
         if members is not None and members is not self._members:
             self._members = members
             self.directory.resolves(members.members)
+            self._cache.clear()
+            self.changes += 1
+
+    def traced(self, hosts: Sequence[str]) -> None:
+        """Record the addresses of a traced process."""
+        if self.directory.traced(hosts):
             self._cache.clear()
             self.changes += 1
 

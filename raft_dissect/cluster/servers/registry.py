@@ -13,7 +13,7 @@ from raft_dissect.util.addresses import split
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Sequence
 
     from raft_dissect.cluster.facts import KnownBy, ServerName
     from raft_dissect.cluster.servers.directory import Identity
@@ -121,11 +121,11 @@ class Server:
             both = layouts
         self.labels = both
 
-    def fact(self, restarts: tuple[Place, ...] = ()) -> ServerFact:
-        """Return a `ServerFact` for this server, with the given restarts."""
+    def fact(self, addresses: Sequence[str], restarts: tuple[Place, ...]) -> ServerFact:
+        """Return a `ServerFact` for this server, with the given addresses and restarts."""
         return ServerFact(
             self.name,
-            tuple(self.addresses) or (self.host,),
+            tuple(addresses),
             tuple(self.roles),
             self.family,
             _releases(self.labels),
@@ -183,11 +183,17 @@ class Servers:
         """Return the facts of all servers; with `since_ns`, they include only the recent restarts."""
         restarts = self.restarts.places(since_ns)
         servers = self.all()
-        facts = tuple(server.fact(restarts.get(server, ())) for server in servers)
+        facts = tuple(server.fact(self.addresses_of(server), restarts.get(server, ())) for server in servers)
         if all(server.handshake != "dqlite" for server in servers):
             return facts
         # Plain C-Raft cannot talk to dqlite, so one handshake also settles the servers that connected earlier.
         return tuple(fact._replace(family="dqlite") if fact.family == "canonical" else fact for fact in facts)
+
+    def addresses_of(self, server: Server) -> Sequence[str]:
+        """Return the addresses that a server advertised, oldest first; otherwise where it is expected, or its host."""
+        if server.addresses or server.id is None:
+            return server.addresses or [server.host]
+        return [self.directory.listens_elsewhere(server.id, server.host) or server.host]
 
     def forget(self, before_ns: int, open_streams: Collection[int]) -> None:
         """Drop the restarts before `before_ns`, and the cached senders and receivers of closed streams."""
@@ -214,6 +220,14 @@ class Servers:
         if server.roles[-1:] != [configured.role_name]:
             server.roles.append(configured.role_name)
         return server
+
+    def traced(self, hosts: Sequence[str]) -> None:
+        """Record that all connections of a traced process belong to one server, whatever their addresses."""
+        self.identities.traced(hosts)
+        for host in filter(self._unknown.__contains__, hosts):
+            ids = [id_ for id_ in self._by_id if {id_} == self.directory.stated_on(host)]
+            if ids:
+                self._identified(ids[0], host, host)
 
     def sender(self, stream: Stream) -> Server:
         known = self._senders.get(stream.number)
@@ -265,7 +279,12 @@ class Servers:
         return server
 
     def _aliases(self, id_: int, host: str, address: str) -> tuple[str, ...]:
-        return host, address, str(self.directory.listener(address)), *self.directory.resolved(id_)
+        return (
+            *self.directory.same_process(host),
+            address,
+            str(self.directory.listener(address)),
+            *self.directory.resolved(id_),
+        )
 
     def _identified(self, id_: int, host: str, address: str) -> Server:
         """Return the server with an id, and merge into it any server that was known only by its host or address."""

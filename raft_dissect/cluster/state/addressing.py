@@ -84,7 +84,7 @@ class _Address:
         if first is None and (back is not None or not suspect):
             return self._contested(changes)
         is_settled = back is not None and evidence.end.time_ns - last.time_ns > thresholds.NEIGHBOUR_NS
-        successor = next(map(evidence.directory.on, self._other_hosts(claims[0].mac)), None)
+        successor = self._successor(claims[0].mac)
         # The server's own host sees no failed attempts, because they go to the new holder of the address.
         has_left = successor == self._name and evidence.end.time_ns - last.time_ns > evidence.timing.reconnect_ns
         return self._period(first or suspect[0], back if is_settled else None)._replace(
@@ -150,7 +150,10 @@ class _Address:
         is_over = all(lost.last.time_ns <= period[1] + thresholds.RETRY_NS for lost in timeouts)
         is_over &= not is_proven or evidence.end.time_ns - period[1] > thresholds.NEIGHBOUR_NS
         return self._period(own[0].place, back if is_over else None)._replace(
-            basis="two_macs", is_proven=is_proven and not is_brief, macs=(sending.mac, receiving.mac)
+            basis="two_macs",
+            successor=self._successor(sending.mac),
+            is_proven=is_proven and not is_brief,
+            macs=(sending.mac, receiving.mac),
         )
 
     def _peer_mac(self) -> Rebinding | None:
@@ -266,6 +269,9 @@ class _Address:
             signs |= evidence.packets_from(host)
         last = signs.last_until(until_ns)
         return max(0 if last is None else last.time_ns, min(evidence.confirmed_ns(host), until_ns))
+
+    def _successor(self, mac: str) -> ServerName | None:
+        return next(map(self._evidence.directory.on, self._other_hosts(mac)), None)
 
     def _other_hosts(self, mac: str) -> list[str]:
         """Return the other addresses from which the host with a MAC address connects to the cluster."""

@@ -48,9 +48,7 @@ def concluded(
     facts = facts._replace(confirmed=facts.confirmed or bool(facts.rosters), newcomers=(*newcomers(facts, evidence),))
     if evidence.has_drops:
         facts = observable_attempts(facts, evidence)
-    # Failed attempts at a server's former address do not show that it is missing.
-    failures = (failure for failure in facts.unreached if not failure.elsewhere and not _is_congestion(failure, facts))
-    current = facts._replace(unreached=tuple(failures))
+    current = facts._replace(unreached=tuple(lost for lost in facts.unreached if not _is_explained(lost, facts)))
     failed = outages(current.unreached, evidence)
     silences = tuple(silence for silence in facts.silences if not responses_are_stuck(silence, failed, facts.timing))
     current = current._replace(silences=silences, link_faults=link_faults(current, failed, evidence))
@@ -60,7 +58,10 @@ def concluded(
     return with_host_doubts(facts, evidence) if facts.hosts else facts
 
 
-def _is_congestion(failure: Unreached, facts: ClusterFacts) -> bool:
+def _is_explained(failure: Unreached, facts: ClusterFacts) -> bool:
+    """Whether attempts failed at a server's former address or on a congested link, and so do not show it missing."""
+    if failure.elsewhere or failure.sender == failure.receiver:
+        return True
     return failure.kind in ("unanswered", "unacknowledged") and is_congested(
         facts, failure.sender, failure.receiver, failure.place
     )

@@ -230,7 +230,19 @@ class _Server:
         System calls show no MAC addresses, and the server's own connections fail before they reach a process. But a
         conflict over one follower's address would not explain why there is no leader.
         """
-        return self._evidence.sees_tcp or self._lacks_leader(refusal)
+        return not self._may_be_observer(refusal) and (self._evidence.sees_tcp or self._lacks_leader(refusal))
+
+    def _may_be_observer(self, refusal: Unreached) -> bool:
+        """Whether the refused host may be this member, which has lost its address: it dials that address too.
+
+        Nothing ties that host to another member, and no other peer fails it.
+        """
+        facts, evidence, sender = self._facts, self._evidence, refusal.sender
+        if evidence.links(sender) or evidence.routes(sender) or evidence.is_listed(sender):
+            return False
+        is_served = any(client == sender and route.timelines("served") for client, _, route in evidence.contacts)
+        is_only_failure = all(lost[:2] == refusal[:2] for lost in facts.unreached)
+        return is_served and is_only_failure and not self._process.first_from(0)
 
     def _lacks_leader(self, refusal: Unreached) -> bool:
         """Whether the connecting server had no leader. A spare never sees one, so only rapid attempts show that."""

@@ -37,7 +37,7 @@ def moves(facts: ClusterFacts, evidence: Evidence) -> Iterator[Move]:
     """Yield the latest proof for each server that has moved, and all refusals that may be due to a move."""
     leaders = {leadership.leader for leadership in facts.leaders}
     repeated = [lost for lost in reversed([*_with_earlier_timeouts(facts.unreached)]) if lost.times > 1]
-    repeated.sort(key=lambda lost: not (lost.elsewhere or lost.sender in leaders))
+    repeated.sort(key=lambda lost: (lost.sender == lost.receiver, not (lost.elsewhere or lost.sender in leaders)))
     for server in facts.servers:
         for lost in (lost for lost in repeated if _may_be_meant(server, lost, leaders, facts, evidence)):
             is_proven = _is_proof(server, lost, leaders, facts)
