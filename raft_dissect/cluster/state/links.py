@@ -36,6 +36,10 @@ if TYPE_CHECKING:
 _FAILURES = ("unanswered", "unacknowledged", "unresolved", "unreachable", "rejected")
 _SUSTAINED_NS = 1_500_000_000
 """A TCP sender stalls within a second if it gets no ACKs, so sending new data for longer proves delivery."""
+_RECOVERED_SEGMENTS = 10 / thresholds.MIN_LOSS_RATE
+"""A lossy link delivers this many segments in a row with a probability of less than 0.005 %."""
+_CONGESTION_LOSS_RATE = 0.05
+"""TCP finds the capacity of a slow link by overflowing its queue, which loses up to about this fraction."""
 
 
 class Outage(NamedTuple):
@@ -98,8 +102,19 @@ def _lossy_links(evidence: Evidence) -> list[LinkFault]:
         for loss in route.losses:
             if evidence.since_ns <= loss.place.time_ns <= evidence.end.time_ns:
                 by_link.setdefault((client, listener) if loss.by_client else (listener, client), []).append(loss)
-    found = (_lossy(*link, sorted(losses), evidence.end) for link, losses in by_link.items())
+    found = (_lossy(*link, run, evidence.end) for link, losses in by_link.items() for run in _runs(sorted(losses)))
     return [fault for fault in found if fault is not None]
+
+
+def _runs(losses: Sequence[Loss]) -> list[list[Loss]]:
+    """Split losses where the link recovered, so that its good periods do not dilute the rate of a bad one."""
+    runs: list[list[Loss]] = [[]]
+    for loss in losses:
+        if loss.segments < _RECOVERED_SEGMENTS:
+            runs[-1].append(loss)
+        else:
+            runs.append([loss._replace(segments=0)])
+    return runs
 
 
 def loss_rate(losses: Sequence[Loss], least_seconds: int) -> float | None:
@@ -407,8 +422,12 @@ def _is_misaddressed(fault: LinkFault, rebinding: Rebinding) -> bool:
 
 
 def _is_overflow(loss: LinkFault, facts: ClusterFacts) -> bool:
-    """Whether the loss is due to queue overflow on a saturated link. Random loss this high would stall the transfer."""
-    return (loss.loss_rate or 0) > 1 / 2 and is_congested(facts, loss.sender, loss.receiver, loss.place)
+    """Whether a bulk transfer explains the loss: it is low, or so high that random loss would stall the transfer."""
+    rate = loss.loss_rate or 0
+    if rate > _CONGESTION_LOSS_RATE:
+        return rate > 1 / 2 and is_congested(facts, loss.sender, loss.receiver, loss.place)
+    bulk = (backlog for backlog in facts.backlogs if backlog.evidence in ("saturated", "snapshots"))
+    return any((backlog.leader, backlog.follower) == loss[:2] and backlog.place <= loss.place for backlog in bulk)
 
 
 def responses_are_stuck(silence: Silence, failed: Sequence[Outage], timing: Timing) -> bool:

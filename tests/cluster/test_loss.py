@@ -1,0 +1,34 @@
+"""Periods of packet loss, on a client connection between two members."""
+
+import pytest
+
+from raft_dissect import analyze
+from tests.support.build import tcp_fields
+from tests.support.build.heartbeats import beat
+from tests.support.build.packets import Address, Connection
+from tests.support.build.scripts import Script
+from tests.support.build.transformations import by_time
+
+
+def loss_findings(lost):
+    """Of 1,100 segments, those with the numbers in `lost` arrive only when they are retransmitted."""
+    connection = Connection(Address("10.0.0.2", 50_000), Address("10.0.0.1", 9001))
+    timed, ms = [(0, frame) for frame in connection.opening()], 0
+    for number in range(1100):
+        for delay in (20, 900) if number in lost else (20,):
+            ms += delay
+            timed.append((ms, tcp_fields.numbered(connection.data(8 * number, bytes(range(8))), len(timed))))
+        timed.append((ms + 1, connection.ack(8 * number + 8)))
+    packets = by_time([*beat(Script(), 0, ms, 2, 3).packets(), *tcp_fields.sent_at(*timed)])
+    return [finding for finding in analyze(packets).findings if finding.kind == "retransmissions"]
+
+
+@pytest.mark.parametrize("later", [[], [1090]])
+def test_a_lossy_period_stays_reported_whatever_follows(later):
+    (finding,) = loss_findings([*range(10, 80, 10), *later])
+    assert finding.text.startswith("Packet loss of about 10 %")
+    assert finding.ended is not None
+
+
+def test_one_loss_in_a_hundred_segments_is_ordinary():
+    assert loss_findings(range(10, 1100, 100)) == []
