@@ -73,7 +73,7 @@ def _state(facts: ClusterFacts, found: Health, name: ServerName) -> tuple[State,
         return "leader", ("host" if runs_here else "probe") if is_deduced else raft
     for absence in reversed(facts.absences):
         if absence.server == name and not (absence.ended or absence.unwatched):
-            is_unreached = absence.evidence == "probe" and absence.kind == "unresponsive"
+            is_unreached = absence.evidence == "probe" and "link_blocked" in absence.causes
             state = "unreachable" if is_unreached else _ABSENT[absence.kind]
             return state, absence.evidence if absence.evidence in ("host", "probe") else "traffic"
     if leader is not None and is_behind(facts, name, leader):

@@ -79,13 +79,23 @@ def test_a_follower_that_sees_no_fault_says_so_and_stays_unknown(capture, probes
 
 @pytest.mark.parametrize(
     ("outcome", "state", "missing"),
-    [("refused", "down", 1), ("stalled", "hung", 1), ("timeout", "unreachable", 0), ("rejected", "unreachable", 0)],
+    [
+        ("refused", "unresponsive", 1),
+        ("stalled", "hung", 1),
+        ("timeout", "unreachable", 0),
+        ("rejected", "unreachable", 0),
+    ],
 )
 def test_a_follower_names_the_voter_that_fails_its_probe(capture, outcome, state, missing):
     record = health(capture(host(2, probes={3: outcome}), FOLLOWING))
     assert (record["state"], states(record)) == ("degraded", ["leader", "follower", state])
     assert len(record["missing"]) == missing
     assert record["next_step"].startswith("server 10.0.0.3 ")
+
+
+def test_only_the_leader_sees_that_a_refusing_voter_has_no_connection_left(capture):
+    at_leader = capture(host(1, probes={3: "refused"}), FOLLOWING)
+    assert states(health(at_leader)) == ["leader", "follower", "down"]
 
 
 def test_the_only_voter_is_not_simply_started_again(capture):
@@ -486,7 +496,7 @@ def test_the_table_appears_only_on_a_terminal_and_fits_it(capture):
         ["member", "address", "id", "role", "state", "source"],
         ["node1", "10.0.0.1:9001", "1", "voter", "leader", "traffic"],
         ["node2", "10.0.0.2:9001", "2", "voter", "follower", "traffic"],
-        ["node3", "10.0.0.3:9001", "3", "voter", "down", "probe"],
+        ["node3", "10.0.0.3:9001", "3", "voter", "unresponsive", "probe"],
     ]
     narrow = run_on_terminal("health", file, columns=48, env={"NO_COLOR": "1"}).lines
     assert max(map(len, narrow)) <= 48
@@ -502,7 +512,7 @@ def test_anonymize_keeps_the_verdict_and_drops_names_and_addresses(capture, tmp_
     facts = _named(host(2), ("10.0.0.3",))._replace(probes=(Probe("db3.invalid:9001", "refused"),))
     file, out = capture(facts, FOLLOWING), tmp_path / "anonymous.pcapng"
     assert run("anonymize", file, str(out)).code == 0
-    assert states(health(str(out))) == states(health(file)) == ["leader", "follower", "down"]
+    assert states(health(str(out))) == states(health(file)) == ["leader", "follower", "unresponsive"]
     assert not [secret for secret in (b"node", b"db3", b"invalid", b"10.0.0.") if secret in out.read_bytes()]
 
 

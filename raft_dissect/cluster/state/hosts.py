@@ -33,10 +33,16 @@ def inspected(facts: ClusterFacts, name: ServerName) -> Iterator[Episode]:
 
 
 def _probed(facts: ClusterFacts, view: HostView, name: ServerName, outcome: ProbeOutcome) -> frozenset[Attempt]:
-    """Return the outcomes of a failed probe. Silence counts only at the leader, because another path may work."""
+    """Return the outcomes of a failed probe. Silence counts only at the leader, because another path may work.
+
+    A follower does not see the leader's connections to the others, which may outlive a listener or an address.
+    """
+    leader = facts.acting_leader(view.place.time_ns)
+    is_unseen = not facts.last_seen(name) and all(failure.receiver != name for failure in facts.unreached)
+    if outcome == "refused" and is_unseen and leader is not None and leader.leader != view.server != name:
+        return attempts("address refused")
     if outcome in _ANSWERED:
         return attempts(_ANSWERED[outcome])
-    leader = facts.acting_leader(view.place.time_ns)
     if outcome == "responded" or leader is None or not leader.leader == view.server != name:
         return attempts()
     return (
