@@ -186,13 +186,15 @@ def _rejected(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str,
 
 
 def _filtered(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:
-    cause = "a firewall" if any(fault.is_selective for fault in faults) else "a firewall or a partition"
+    is_proven = any(fault.proves_firewall for fault in faults)
+    cause = "a firewall" if is_proven else "a firewall or a partition"
     text = Description(
         f"connection attempts {link} {span.verb('got', 'have had')} no response {span.text}, although its "
         f"host {span.verb('was', 'is')} up",
         f"{cause} {span.verb('dropped', 'drops')} them",
     )
-    return "firewall", text, _open_the_port(faults)
+    check = Advice(f"check the firewalls and the network {link}")
+    return "firewall", text, _open_the_port(faults) if is_proven else check
 
 
 def _mtu(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:

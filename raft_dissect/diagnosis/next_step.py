@@ -40,6 +40,8 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
         return tuple(_towards_a_quorum(health.members, direct))
     if health.leader is None:  # what a server without a leader infers from silence is less certain
         aborts = (finding for finding in findings if finding.kind == "handshakes_aborted" and is_ongoing(finding))
+        if health.state == "no_leader" and any(absence.server not in covered for absence in health.members.missing):
+            steps.append(Step("", bring_back(health.members)))
         return *steps, *map(_with_reason, aborts)
     members = health.members
     rest = members._replace(
@@ -145,9 +147,18 @@ def _faults(
             yield Step(kind.headline, finding.action)
         elif covered.isdisjoint(finding.servers):
             is_either_end = finding.kind == "retransmissions" and len(finding.servers) == 2
-            remedy = None if kind.may_be_stranger or is_either_end else kind.remedy
+            remedy = None if kind.may_be_stranger or is_either_end else _remedy(facts, finding)
             yield _with_reason(finding) if remedy is None else _about(finding.servers[0], remedy)
             covered.update(finding.servers[:1])
+
+
+def _remedy(facts: ClusterFacts, finding: Finding) -> Step | None:
+    """Return what to say about the first server of a finding. It may be healthy if the other end is cut off."""
+    inbound = (fault for fault in facts.link_faults if fault.receiver in finding.servers[:1])
+    if finding.kind == "firewall" and not any(fault.proves_firewall for fault in inbound):
+        fault = f"cannot be reached from {servers(finding.servers[1:])}"
+        return Step(fault, "check the firewalls and the network between them")
+    return KINDS[finding.kind].remedy
 
 
 def is_stuck(finding: Finding) -> bool:
@@ -258,7 +269,7 @@ def _about_absence(facts: ClusterFacts, absence: Absence, findings: Sequence[Fin
         host = facts.new_host(absence.server)
         action = f"check whether it has moved to {host}" if host else "check which host has that address"
         default = Step("does not respond at its address", action)
-    remedies = (KINDS[finding.kind].remedy for finding in findings if absence.server in finding.servers[:1])
+    remedies = (_remedy(facts, finding) for finding in findings if absence.server in finding.servers[:1])
     return _about(absence.server, next(filter(None, remedies), default))
 
 

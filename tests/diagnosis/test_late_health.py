@@ -23,6 +23,8 @@ from tests.support.paths import TEST_DATA
         pytest.param(20429, "unknown", "quorum is probably lost", id="two of three voters hang"),
         pytest.param(20402, "unknown", "server fd77::1 has no route to", id="blackhole routes"),
         pytest.param(20412, "healthy", "node2 cannot be reached", id="the only stand-by has a firewall"),
+        pytest.param(22220, "no leader", "start server 10.77.0.3", id="a firewall here, and another voter is down"),
+        pytest.param(22211, "degraded", "the network between them", id="a partition is not the leader's firewall"),
     ],
 )
 def test_the_line_points_to_the_fault(seed, state, words):

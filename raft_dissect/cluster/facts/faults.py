@@ -112,6 +112,11 @@ class LinkFault(NamedTuple):
     """Whether other connections between the two hosts worked meanwhile, which rules out a partition."""
 
     @property
+    def proves_firewall(self) -> bool:
+        """Whether a partition, which may be at either end, is ruled out."""
+        return self.kind == "rejected" or self.is_selective
+
+    @property
     def stops_raft(self) -> bool:
         """Whether Raft messages could not pass while the fault lasted."""
         return self.kind != "loss" and not self.raft_flows

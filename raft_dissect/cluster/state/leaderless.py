@@ -69,7 +69,8 @@ class _Periods:
         if is_open and any(has_no_quorum(self._facts, view) for view in self._facts.hosts):
             return _since_sole_voter_stopped(self._facts, gap)
         if is_open and any(is_unreachable(self._facts, view) for view in self._facts.hosts):
-            return doubt or "one_place"
+            is_proven = _no_connected_quorum(self._facts, self._unprobed(gap), gap, self._evidence)
+            return gap if is_proven else doubt or "one_place"
         verdict = self._verdict(gap) if is_open else None
         if verdict:
             return _since_sole_voter_stopped(self._facts, gap)
@@ -109,6 +110,11 @@ class _Periods:
         is_blind |= any(found.first <= gap.last and gap.first <= found.last for found in self._misaddressed)
         return not is_blind or _others_kept_campaigning(facts, gap, self._evidence)
 
+    def _unprobed(self, gap: Leaderless) -> Quorum:
+        """Return the voters at the end of a period, ignoring probes: Raft may continue on established connections."""
+        members = quorum(self._facts, gap.last)
+        return members._replace(missing=tuple(found for found in members.missing if found.evidence != "probe"))
+
     def _verdict(self, gap: Leaderless) -> bool | None:
         """Decide whether the cluster is leaderless at the end of a period.
 
@@ -116,9 +122,7 @@ class _Periods:
         servers' absences are inconclusive.
         """
         facts, evidence = self._facts, self._evidence
-        members = quorum(facts, gap.last)
-        # A probe tests new connections, while Raft may continue on the established ones.
-        members = members._replace(missing=tuple(found for found in members.missing if found.evidence != "probe"))
+        members = self._unprobed(gap)
         stopped = tuple(absence for absence in members.missing if absence.evidence in ("refused", "exited"))
         if _may_lead_alone(facts, members, gap, evidence):
             return False
