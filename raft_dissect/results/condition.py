@@ -299,7 +299,9 @@ def _doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follower: S
     for view in facts.hosts:
         if view.server in (follower, *voters_of(facts)) and (young := recent_start(view)) is not None:
             return young
-    unstable = [name for name in members.voters if is_unstable(facts, name)]
+    # While the roles are unknown, any server that the leader tries may be a voter.
+    tried = () if members.is_known else (failure.receiver for failure in facts.unreached if failure.sender == leader)
+    unstable = [name for name in dict.fromkeys((*members.voters, *tried)) if is_unstable(facts, name)]
     if not unstable:
         return unaccounted_members(facts)
     return Step(

@@ -51,6 +51,8 @@ _ALWAYS = {
         "13164-",
         "5108-",
         "9155-",
+        "4008-",
+        "13154-",
         "new-address-ipv6",
         "virtual-address-slow-timers",
     ),

@@ -90,7 +90,7 @@ class _Server:
         gaps = [gap[:2] for gap in facts.leaderless] + [gap[:2] for gap in facts.leader_unknown]
         for first in (first for first, last in gaps if last.time_ns - first.time_ns >= pause_ns):
             leader = facts.leader_at(first)
-            if leader is None or leader.leader != self._name or self._closed_a_connection(first):
+            if leader is None or leader.leader != self._name or self._may_have_closed(first):
                 continue
             if (gap := self._raft.gap_at(first.time_ns)) is None:
                 continue
@@ -115,8 +115,10 @@ class _Server:
             return None  # the response to a Raft request needs another connection, which may be stuck
         return asked if (idle.until or self._end).time_ns - asked.time_ns >= self._timing.following_ns else None
 
-    def _closed_a_connection(self, last: Place) -> bool:
-        """Whether the server closed a Raft connection right after its last message, which a hung process cannot do."""
+    def _may_have_closed(self, last: Place) -> bool:
+        """Whether the server may have closed a Raft connection after its last message, which a hung process cannot."""
+        if self._evidence.drops.within(last.time_ns, last.time_ns + self._timing.following_ns):
+            return True
         return any(
             end.by_client == (link.sender == self._name)
             for link in self._evidence.links(self._name)
@@ -334,7 +336,7 @@ class _Server:
         gaps = (gap for gap in facts.leaderless if gap.first == last and gap.ended_by == "elected")
         was_replaced = any(gap.seconds >= facts.election_timeout_seconds for gap in gaps)
         is_idle = not self._delivery.working.first_from(last.time_ns + self._timing.hung_ns)
-        if (was_led or was_replaced) and is_idle and not self._closed_a_connection(last):
+        if (was_led or was_replaced) and is_idle and not self._may_have_closed(last):
             yield Episode(name, attempts("observer answered"), last, last, None, unwatched=demoted)
 
     def with_full_window(self) -> Iterator[Episode]:
