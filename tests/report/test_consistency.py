@@ -31,6 +31,7 @@ SAMPLE = (
     "reported/listener-gone.inside.pcapng.xz",  # packets and the process show the same refusals
     "drills/0067-go-tls-3-kill-leader/at3.process.whole.pcapng.gz",  # no TCP to report on
     "drills/5133-go-tls-3-snapshot-loop-follower/at2.process+wire.late.pcapng.xz",  # a rejected request was dropped
+    "drills/13052-go-tls-3-duplicate-address-follower-ipv4-20ms-late15/at3.process.whole.pcapng.xz",  # lost contact
 )
 CAPTURES = [
     pytest.param(name, marks=[] if name in SAMPLE else [thorough])

@@ -335,7 +335,9 @@ def _period(finding: Finding, facts: ClusterFacts) -> Interval:
     for absence in facts.absences:
         if ((absence.server,), (absence.place,)) == (finding.servers[:1], finding.evidence):
             return absence.begun.time_ns, absence.begun.time_ns + round(seconds_of(facts, absence) * 1e9)
-    return min(finding.evidence).time_ns, (finding.ended or max(finding.evidence)).time_ns
+    lost = (absence for absence in facts.absences if finding.kind == "peers_down" and absence.place in finding.evidence)
+    first = min((*finding.evidence, *(absence.begun for absence in lost)))
+    return first.time_ns, (finding.ended or max(finding.evidence)).time_ns
 
 
 def links(facts: ClusterFacts, context: Context) -> list[Link]:
