@@ -7,9 +7,10 @@ import json
 import pytest
 
 from raft_dissect import analyze
-from raft_dissect.cluster.servers.directory import Directory
+from raft_dissect.capture.encoding import pcapng_file
+from raft_dissect.cluster.servers.directory import Directory, Identity
 from raft_dissect.cluster.state.quorum import quorum
-from raft_dissect.values import Member
+from raft_dissect.values import Member, Place, ProcessEvent
 from raft_dissect.values.members import MemberList
 from raft_dissect.wire import table
 from tests.support.build.capture_files import pcap
@@ -107,3 +108,37 @@ def test_resolved_names_tie_a_configuration_to_the_hosts_unless_they_share_an_ad
     monkeypatch.setattr("raft_dissect.api._read_members", lambda _: members)  # only live commands resolve names
     (facts,) = analyze(beat(script, 100, 5000, 2, 3).packets()).all_clusters
     assert {server.id: server.host for server in facts.servers if server.id} == hosts
+
+
+@pytest.mark.parametrize(("peer", "occupant", "found"), [(1, None, 7), (1, 8, 8), (9, None, "10.0.0.7")])
+def test_a_listed_address_belongs_to_its_id_unless_it_is_occupied_or_in_another_cluster(peer, occupant, found):
+    directory = Directory()
+    directory.listens(1, "10.0.0.1:9001")
+    directory.sends(7, "10.0.0.107", is_stated=True)
+    directory.resolves([Member(f"10.0.0.{id_}:9001", "voter", id_) for id_ in (peer, 7)])
+    if occupant:
+        directory.sends(occupant, "10.0.0.7", is_stated=True)
+    assert directory.at("10.0.0.7:9001") == found
+
+
+@pytest.mark.parametrize(("network", "found"), [("10.0.0", {7}), ("127.0.0", set())])
+def test_the_addresses_of_a_process_belong_to_one_server_except_on_loopback(network, found):
+    directory = Directory()
+    directory.sends(7, f"{network}.107", is_stated=True)
+    directory.traced([f"{network}.107", f"{network}.7"])
+    assert directory.stated_on(f"{network}.7") == found
+
+
+def test_a_process_that_inherits_an_advertised_address_does_not_become_that_member():
+    directory = Directory()
+    directory.advertises(Identity(7), "10.0.0.7:9001", is_current=True)
+    directory.traced(["10.0.0.3", "10.0.0.7"])
+    assert directory.stated_on("10.0.0.3") == set()
+
+
+def test_a_process_that_inherits_the_address_of_a_peer_stays_a_separate_server(tmp_path):
+    packets = beat(Script(handshakes=False).request_vote(1, 2, 1), 10, 2000, 2).packets()
+    inherited = ProcessEvent("attached", Place(packets[-1].time_ns, 0), ("10.0.0.1", "10.0.0.2"))
+    (tmp_path / "traced.pcapng").write_bytes(b"".join(pcapng_file([*packets, inherited], 1)))
+    (facts,) = analyze(tmp_path / "traced.pcapng").clusters
+    assert [server.name for server in facts.servers] == [1, "10.0.0.2", "10.0.0.3"]

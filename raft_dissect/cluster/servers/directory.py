@@ -106,12 +106,18 @@ class Directory:
         }
 
     def traced(self, hosts: Sequence[str]) -> bool:
-        """Bind the addresses of one process to each other, and return whether that is new."""
+        """Bind the addresses of one process to each other, and return whether that is new.
+
+        Addresses that have exchanged Raft messages stay apart: a wildcard listener can inherit a peer's address.
+        """
         own = tuple(host for host in hosts if not is_loopback(host))
-        new = [host for host in own if self.same_process(host) != own]
+        new = [host for host in own if self._process_hosts.get(host, (host,)) != own]
+        sources = (source for known in self._sources.values() for source in known if source.host in own)
+        if not new or any(source.stream.destination.host in own for source in sources):
+            return False
         for host in new:
             put(self._process_hosts, host, own)
-        return bool(new)
+        return True
 
     def sends(self, name: ServerName, host: str, *, is_stated: bool = False) -> bool:
         """Bind a source host, and return whether that is new. `is_stated` means that a message has the server's id."""
@@ -159,22 +165,17 @@ class Directory:
         return next(iter(self._advertisers(address)), None)
 
     def stated_on(self, host: str) -> set[ServerName | None]:
-        """Return the servers that stated their id from a host, or else those that advertise an address on it."""
-        for own in (host, *self._process_hosts.get(host, ())):
-            senders = self._senders.get(own, {})
-            advertised = self._advertised.get(own) or self._advertised.get(self._dns_names.get(own, own), {})
-            stated: set[ServerName | None] = {*filter(senders.get, senders)}
-            if stated or advertised:
-                return stated or {known[0].id for known in advertised.values()}
-        return set()
+        """Return the servers that stated their id from a host; else those that advertise it; else its process's."""
+        advertised = self._advertised.get(host) or self._advertised.get(self._dns_names.get(host, host), {})
+        own = self._stated_from([host]) or {known[0].id for known in advertised.values()}
+        return own or self._stated_from(self._process_hosts.get(host, ()))
 
-    def same_process(self, host: str) -> tuple[str, ...]:
-        """Return all addresses of the traced process that uses a host; only that host if there is none."""
-        return self._process_hosts.get(host, (host,))
+    def _stated_from(self, hosts: Sequence[str]) -> set[ServerName | None]:
+        return {name for host in hosts for name, is_stated in self._senders.get(host, {}).items() if is_stated}
 
     def resolved(self, name: ServerName) -> list[str]:
-        """Return the hosts to which a server's DNS name resolves, unless another server is known to be there."""
-        return [host for host in self._dns_names if self.stated_on(host) == {name}]
+        """Return the hosts of a server's DNS name and of its process, unless another server is known to be there."""
+        return [host for host in (*self._dns_names, *self._process_hosts) if self.stated_on(host) == {name}]
 
     # From servers to addresses
 
@@ -327,6 +328,8 @@ class Directory:
         if not self._listed:
             return
         occupied = {*self._senders, *(split(address)[0] for address, _ in bindings)}
+        if occupied.isdisjoint(host for member in self._listed for host in hosts_of(member)):
+            return  # small ids repeat in other clusters
         unbound = {name for senders in self._senders.values() for name in senders} - {name for _, name in bindings}
         for member in self._listed:
             hosts, port = [*filter(is_literal, hosts_of(member))], port_number(member.address)

@@ -279,12 +279,7 @@ class Servers:
         return server
 
     def _aliases(self, id_: int, host: str, address: str) -> tuple[str, ...]:
-        return (
-            *self.directory.same_process(host),
-            address,
-            str(self.directory.listener(address)),
-            *self.directory.resolved(id_),
-        )
+        return host, address, str(self.directory.listener(address)), *self.directory.resolved(id_)
 
     def _identified(self, id_: int, host: str, address: str) -> Server:
         """Return the server with an id, and merge into it any server that was known only by its host or address."""
