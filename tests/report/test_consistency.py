@@ -29,6 +29,7 @@ SAMPLE = (
     "situations/cable-pulled.pcap",  # not every server has a handshake
     "situations/hung-follower.pcap",  # it hangs before a packet proves it
     "reported/listener-gone.inside.pcapng.xz",  # packets and the process show the same refusals
+    "reported/virtual-address.wire.pcap.xz",  # streams are framed in another order than they began
     "drills/0067-go-tls-3-kill-leader/at3.process.whole.pcapng.gz",  # no TCP to report on
     "drills/5133-go-tls-3-snapshot-loop-follower/at2.process+wire.late.pcapng.xz",  # a rejected request was dropped
     "drills/13052-go-tls-3-duplicate-address-follower-ipv4-20ms-late15/at3.process.whole.pcapng.xz",  # lost contact

@@ -207,7 +207,7 @@ def _missing(facts: CaptureFacts, clock: Clock, *, is_brief: bool) -> Iterator[s
         reasons = ", ".join(f"{count:,} {SKIPPED.get(reason, reason)}" for reason, count in facts.skipped.items())
         yield f"skipped non-TCP packets: {reasons}{about_wrappers(facts.wrappers)}"
     diagnosed, diagnostics = losses(facts)
-    for diagnostic in diagnostics[:_MAX_DIAGNOSTICS]:
+    for diagnostic in sorted(diagnostics[:_MAX_DIAGNOSTICS], key=lambda diagnostic: diagnostic.place):
         where = f" on {diagnostic.stream.source} > {diagnostic.stream.destination}" if diagnostic.stream else ""
         amount = f" {size(diagnostic.size)}:" if diagnostic.size is not None and diagnostic.kind != "dropped" else ""
         yield f"{diagnostic.kind} at {clock.time(diagnostic.place.time_ns, 3)}{where}:{amount} {diagnostic.detail}"
