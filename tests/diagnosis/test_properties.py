@@ -107,6 +107,11 @@ def test_dropped_packets_only_make_the_verdict_vaguer(capture, tmp_path):
     assert_vaguer(poorer, stated(blocks, tmp_path / "whole"))
 
 
+def test_a_leader_whose_exit_fell_into_dropped_packets_is_not_hung():
+    found = Statements(TEST_DATA / "reported" / "exit-during-drops.pcapng.xz").findings
+    assert [finding.kind for finding in found if finding.severity != "note"] == ["server_down"]
+
+
 @pytest.mark.parametrize("capture", cases("member list", list(MEMBER_LISTS)))
 def test_without_the_member_list_the_verdict_is_only_vaguer(capture):
     assert_vaguer(Statements(ROOT / capture), Statements(ROOT / capture, "--members", str(MEMBER_LISTS[capture])))
