@@ -72,7 +72,8 @@ def capinfos(path: Path) -> str:
 
 
 @pytest.mark.parametrize(
-    ("device", "suffix"), itertools.product(["lo", "any"], SUFFIXES) if EVERY else [("lo", "pcapng"), ("any", "pcap")]
+    ("device", "suffix"),
+    [*itertools.product(["lo", "any"], SUFFIXES)] if EVERY else [("lo", "pcapng"), ("any", "pcap")],
 )
 def test_written_packets_equal_captured_packets(device: str, suffix: str, tmp_path: Path) -> None:
     path = tmp_path / f"live.{suffix}"

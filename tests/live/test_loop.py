@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from raft_dissect.api import events
 from raft_dissect.dissection import Dissection
 from raft_dissect.live.lines import TextLines
 from raft_dissect.live.loop import Loop
@@ -19,7 +20,6 @@ from tests.support import captures
 from tests.support.build.relocated import begun_at, moved
 from tests.support.build.transformations import by_time, numbered
 from tests.support.drive.audits import of_file
-from tests.support.drive.events import events
 from tests.support.effort import EVERY
 from tests.support.paths import PCAPS, TEST_DATA
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from raft_dissect.api import audit
+from raft_dissect.api import audit, events
 from raft_dissect.audit import RULES
 from raft_dissect.capture.interfaces import SourceStatistics
 from raft_dissect.dissection import Dissection
@@ -24,7 +24,6 @@ from tests.support.build.clients import LOCKED
 from tests.support.build.relocated import begun_at, moved
 from tests.support.build.transformations import numbered, tcp_of
 from tests.support.drive.command import run
-from tests.support.drive.events import events
 from tests.support.drive.scrapes import (
     ANYWHERE,
     FILES,
