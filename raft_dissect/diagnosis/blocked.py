@@ -193,7 +193,9 @@ def _filtered(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str,
         f"host {span.verb('was', 'is')} up",
         f"{cause} {span.verb('dropped', 'drops')} them",
     )
-    check = Advice(f"check the firewalls and the network {link}")
+    check = Advice(
+        f"check the firewalls and the network {link}", "A hung process with a full listen backlog looks the same."
+    )
     return "firewall", text, _open_the_port(faults) if is_proven else check
 
 

@@ -10,7 +10,7 @@ from raft_dissect.cluster.state.addressing import rebindings, with_sought_member
 from raft_dissect.cluster.state.backlogs import backlogs, is_congested
 from raft_dissect.cluster.state.host_views import host_views
 from raft_dissect.cluster.state.leaderless import settled
-from raft_dissect.cluster.state.links import link_faults, outages, responses_are_stuck
+from raft_dissect.cluster.state.links import link_faults, outages, responses_are_stuck, without_listen_overflows
 from raft_dissect.cluster.state.newcomers import newcomers
 from raft_dissect.cluster.state.observer import capture_point, observable_attempts
 from raft_dissect.cluster.state.rosters import with_inspected_roster, with_rosters
@@ -48,7 +48,8 @@ def concluded(
     facts = facts._replace(confirmed=facts.confirmed or bool(facts.rosters), newcomers=(*newcomers(facts, evidence),))
     if evidence.has_drops:
         facts = observable_attempts(facts, evidence)
-    current = facts._replace(unreached=tuple(lost for lost in facts.unreached if not _is_explained(lost, facts)))
+    failures = [lost for lost in facts.unreached if not _is_explained(lost, facts)]
+    current = facts._replace(unreached=without_listen_overflows(failures, evidence))
     failed = outages(current.unreached, evidence)
     silences = tuple(silence for silence in facts.silences if not responses_are_stuck(silence, failed, facts.timing))
     current = current._replace(silences=silences, link_faults=link_faults(current, failed, evidence))

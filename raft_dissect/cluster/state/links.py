@@ -152,6 +152,35 @@ def is_lossy(losses: Iterable[LinkFault], names: set[ServerName], first: Place, 
     )
 
 
+def without_listen_overflows(failures: Sequence[Unreached], evidence: Evidence) -> tuple[Unreached, ...]:
+    """Omit the SYNs that a hung process explains: the kernel accepts connections until the listen backlog is full.
+
+    They test neither the host nor the link, unless other packets to that host fail too.
+    """
+    failing = {lost.receiver for lost in failures if lost.kind in _FAILURES and not _is_timeout(lost)}
+    return tuple(
+        lost
+        for lost in failures
+        if lost.receiver in failing or not (_is_timeout(lost) and _had_stalled(lost, evidence))
+    )
+
+
+def _is_timeout(failure: Unreached) -> bool:
+    return failure.kind == "unanswered"
+
+
+def _had_stalled(failure: Unreached, evidence: Evidence) -> bool:
+    """Whether a server had left the handshakes of accepted connections unanswered for seconds before a failure."""
+    name, first_ns = failure.receiver, failure.place.time_ns
+    stalled = evidence.at_port(name, "stalled")
+    if stalled.last_until(first_ns) is None:
+        return False
+    worked = (evidence.raft_from(name) | evidence.at_port(name, "served")).last_until(first_ns)
+    first = stalled.within(worked.time_ns + 1 if worked else 0, first_ns)
+    # A firewall can interrupt one handshake, but lets no later connection through.
+    return bool(first and evidence.at_port(name, "accepted").within(first.time_ns + thresholds.TOGETHER_NS, first_ns))
+
+
 def outages(failures: Iterable[Unreached], evidence: Evidence) -> list[Outage]:
     """Group failed attempts by link and time; `failures` must be in chronological order."""
     by_link: dict[tuple[ServerName, ServerName], list[Outage]] = {}
@@ -332,7 +361,10 @@ def _least_ns(outage: Outage, others: Sequence[Outage], evidence: Evidence) -> i
     """
     if _is_mutual(outage, others):
         return thresholds.GONE_NS
-    if len(outage.failures) == 1 and _has_other_losses(outage, others, evidence):
+    is_one_stall = outage.failures[0].ended is not None and _is_timeout(outage.failures[0])
+    if len(outage.failures) == 1 and (
+        _has_other_losses(outage, others, evidence) or (is_one_stall and _is_selective(outage, evidence))
+    ):
         return thresholds.LOSSY_STALL_NS
     served = evidence.at_port(outage.receiver, "served", outage.sender)
     selective = evidence.at_port(outage.receiver, "selective", outage.sender)
