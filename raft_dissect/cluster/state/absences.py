@@ -82,11 +82,12 @@ def _from_silence(
     unreached = [episode for outage in inbound for episode in _unreached(outage, facts, evidence)]
     yield [episode for episode in unreached if episode.attempts]
     yield [episode for episode in on_links if episode.server == name]
+    unanswered = (found for found in silent(facts, name, evidence, since_ns) if not _is_retransmitting(found, facts))
     # A failed attempt that shows no outcome for any layer explains no more than a missing response.
     yield [
         *(episode for episode in unreached if not episode.attempts),
         *_at_doubtful_address(name, outages, facts.rebindings, evidence),
-        *(found for found in silent(facts, name, evidence, since_ns) if not _is_undelivered(found, outages, evidence)),
+        *(found for found in unanswered if not _is_undelivered(found, outages, evidence)),
     ]
 
 
@@ -245,6 +246,23 @@ def _is_undelivered(episode: Episode, outages: Sequence[Outage], evidence: Evide
     return is_stuck or any(
         outage.is_up and outage.overlaps(first_ns, until_ns if outage in own and not outage.ended else last_ns)
         for outage in outages
+    )
+
+
+def _is_retransmitting(episode: Episode, facts: ClusterFacts) -> bool:
+    """Whether a seemingly hung server began to retransmit as it fell silent, so that its messages wait in TCP.
+
+    No outage shows this if the lost data never reached a traced receiver.
+    """
+    if "link answered" not in episode.attempts:
+        return False
+    first_ns, pause_ns = episode.begun.time_ns, facts.timing.pause_ns
+    events = (event for path in facts.paths if path.sender == episode.server for event in path.events)
+    return any(
+        event.kind == "retransmissions"
+        and abs(event.place.time_ns - first_ns) <= pause_ns
+        and event.last.time_ns - max(event.place.time_ns, first_ns) >= thresholds.TOGETHER_NS
+        for event in events
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
@@ -10,7 +11,7 @@ from raft_dissect.cluster.state.causes import Episode, attempts
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, Leadership, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, ConfigurationFact, Leadership, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.values import Place
 
@@ -63,7 +64,19 @@ def _latest_rounds(name: ServerName, leader: Leadership, facts: ClusterFacts) ->
             break
         if election.candidate == name and election.term > leader.term:
             rounds.append(election.place)
-    return rounds[::-1]
+    owed = max(_promotions_from_spare(name, facts), default=leader.first) if rounds else leader.first
+    return [place for place in reversed(rounds) if place >= owed]
+
+
+def _promotions_from_spare(name: ServerName, facts: ClusterFacts) -> Iterator[Place]:
+    """Yield the configurations from which on a server was owed heartbeats again."""
+    for before, after in pairwise(facts.configurations):
+        if after.change == "promoted" and _is_spare(name, before) and not _is_spare(name, after):
+            yield after.place
+
+
+def _is_spare(name: ServerName, configuration: ConfigurationFact) -> bool:
+    return any(server.id == name and server.role_name == "spare" for server in configuration.servers)
 
 
 def _is_ongoing(name: ServerName, rounds: Sequence[Place], evidence: Evidence) -> bool:

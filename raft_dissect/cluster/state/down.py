@@ -340,7 +340,7 @@ class _Server:
             place
             for place, peer, is_own in ends
             if place.time_ns >= soon_ns
-            or not (self._peer_refused(peer, place) if is_own else self._peer_may_have_exited(peer, place))
+            or not (self._peer_stopped(peer, place) if is_own else self._peer_may_have_exited(peer, place))
         ]
         return next((place for place in ended if ended[-1].time_ns - place.time_ns <= thresholds.TOGETHER_NS), None)
 
@@ -418,24 +418,27 @@ class _Server:
             return False
         return leader.last >= until and until.time_ns - begun.time_ns >= thresholds.BLOCKED_NS
 
-    def _peer_refused(self, peer: str, place: Place) -> bool:
+    def _peer_stopped(self, peer: str, place: Place) -> bool:
         """Whether a peer was stopping. This server may then be the first to close their connection."""
         around = place.time_ns - thresholds.TOGETHER_NS, place.time_ns + thresholds.TOGETHER_NS
-        return self._evidence.at_port(self._peers.get(peer, peer), "refused").within(*around) is not None
+        name, evidence = self._peers.get(peer, peer), self._evidence
+        exits = (event.place for server, event in evidence.lifecycle if server == name and event.kind == "exited")
+        has_exited = any(exited.time_ns in range(*around) for exited in exits)
+        return has_exited or evidence.at_port(name, "refused").within(*around) is not None
 
     @cached_property
     def _peers(self) -> dict[str, ServerName]:
         return {str(server.name): server.name for server in self._facts.servers}
 
     def _peer_may_have_exited(self, peer: str, place: Place) -> bool:
-        """Whether a peer refused a connection at that moment, or also lost its connection to a third server."""
+        """Whether a peer stopped at that moment, or also lost its connection to a third server."""
         if peer not in self._third_links:
             links = self._evidence.links(self._peers.get(peer, peer))
             self._third_links[peer] = [link for link in links if self._name not in (link.sender, link.receiver)]
         for link in self._third_links[peer]:
             if link.connections.ended_within(place.time_ns - _SAME_MOMENT_NS, place.time_ns + _SAME_MOMENT_NS):
                 return True
-        return self._peer_refused(peer, place)
+        return self._peer_stopped(peer, place)
 
     def _is_behind_proxy(self, since: Place, gap: SilentPeriod) -> bool:
         """Whether connections to the server were accepted and closed at once, as by a proxy whose backend is down."""
