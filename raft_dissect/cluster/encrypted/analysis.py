@@ -213,7 +213,8 @@ class EncryptedAnalysis:
                     since_ns = max(run.first, gap.since or run.first).time_ns
                     sent_ns = min(run.last, gap.until or run.last).time_ns
                     if sent_ns - since_ns >= self._timing.hung_ns and not is_bulk:
-                        seconds = ((gap.until or run.last).time_ns - since_ns) / 1e9
+                        # The links of a file may have been read beyond the time of this poll.
+                        seconds = ((gap.until or min(run.last, evidence.end)).time_ns - since_ns) / 1e9
                         shown = Place(since_ns, (gap.since or run.first).frame, run.first.file)
                         yield Silence(follower, link.sender, 0, seconds, shown, gap.until)
 
