@@ -56,6 +56,11 @@ def _restarts(facts: ClusterFacts, outages: Sequence[Absence]) -> list[Absence]:
 def _cost_the_leadership(facts: ClusterFacts, outage: Absence) -> bool:
     """Whether a leader closed its connections and was replaced. A leader that kept running would reconnect at once."""
     begun_ns, following_ns = outage.begun.time_ns, facts.timing.following_ns
+    hidden = bisect_left(facts.leader_unknown, ((begun_ns - following_ns,),))
+    for first, last, *_ in facts.leader_unknown[hidden : hidden + 1]:  # a follower need not see the election
+        before, after = facts.leader_at(first), facts.leader_at(last)
+        if first.time_ns <= begun_ns and before and after and before.leader == outage.server != after.leader:
+            return True
     for number in range(bisect_left(facts.leaderless, ((begun_ns - following_ns,),)), len(facts.leaderless)):
         gap = facts.leaderless[number]
         if gap.first.time_ns > begun_ns:
