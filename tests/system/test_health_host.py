@@ -82,4 +82,6 @@ def test_a_stopped_member_is_found_by_its_directory_and_by_a_probe(cluster: GoCl
     code, record = health(cluster, 3, "--local", "--data-dir", str(cluster.folder / "3" / "data"))
     assert (code, record["findings"]) == (11, ["not_running"])
     code, record = health(cluster, 2, "--probe", "--for", "6")
-    assert (code, rows(record)["node3"]) == (10, ("voter", "down"))
+    assert code == 10
+    # A follower proves the stop only if its own server is refused too.
+    assert rows(record)["node3"] in (("voter", "down"), ("voter", "unresponsive"))
