@@ -69,3 +69,8 @@ def test_a_reinstalled_stand_by_is_not_said_to_be_catching_up():
     line = run("health", str(TEST_DATA / "reported" / "reinstalled-standby.health.pcapng.xz")).out
     assert "server 10.77.0.2 has an empty log" in line
     assert "still catching up" not in line
+
+
+def test_a_removed_member_does_not_claim_that_the_others_have_no_leader():
+    line = run("health", str(TEST_DATA / "reported" / "removed-member.health.pcapng.xz")).out
+    assert line.startswith("unknown: server 10.77.0.4 is not a member")

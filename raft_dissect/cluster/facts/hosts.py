@@ -111,6 +111,11 @@ class HostView(NamedTuple):
         own = self.facts.own
         return own is not None and own.role == "spare" and own in self.facts.members
 
+    @property
+    def is_outsider(self) -> bool:
+        """Whether the local server is missing from its own member list, so that no leader owes it heartbeats."""
+        return self.facts.own is not None and self.facts.own not in self.facts.members
+
     def shows_running(self, name: ServerName) -> bool:
         """Whether a server runs on this host, or has responded to its probe."""
         return not self.is_stopped if name == self.server else self.responds(name)

@@ -68,7 +68,7 @@ class _Periods:
         is_open = gap.ended_by == "capture_end"
         if is_open and any(has_no_quorum(self._facts, view) for view in self._facts.hosts):
             return _since_sole_voter_stopped(self._facts, gap)
-        if is_open and any(is_unreachable(self._facts, view) for view in self._facts.hosts):
+        if is_open and any(view.is_outsider or is_unreachable(self._facts, view) for view in self._facts.hosts):
             is_proven = _no_connected_quorum(self._facts, self._unprobed(gap), gap, self._evidence)
             return gap if is_proven else doubt or "one_place"
         verdict = self._verdict(gap) if is_open else None
