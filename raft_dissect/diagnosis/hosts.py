@@ -121,7 +121,7 @@ def _membership(view: HostView, name: ServerName) -> Iterator[Finding]:
         text = Description("has a configuration without voters", f"none of the {members} can be elected")
         advice = Advice("read `raft-dissect explain quorum`", "If the others agree, only a forced recovery helps.")
         yield _finding("no_voters", name, text, advice, "problem")
-    elif host.own not in host.members:
+    elif view.is_outsider:
         source = "its member list" if host.configuration_index is None else "the configuration in its log"
         text = Description("is not a member of the cluster", f"{source} does not include it")
         advice = Advice("if it was removed by mistake, read `raft-dissect explain membership`")
@@ -193,7 +193,7 @@ def _connections(facts: ClusterFacts, view: HostView, name: ServerName, own: Mem
         text = Description(f"is running, but does not listen on {own.address}", "it accepts no new connections")
         advice = Advice("check its log for the reason", f"A restart opens the socket again. {SAFE_RESTART}")
         yield _finding("no_listener", name, text, advice)
-    elif process.is_paused or own not in view.facts.members or lacks_address(facts, view):
+    elif process.is_paused or view.is_outsider or lacks_address(facts, view):
         return
     elif any((fault.kind, fault.receiver, fault.ended) == ("mtu", name, None) for fault in facts.link_faults):
         return  # `large_packets_lost`

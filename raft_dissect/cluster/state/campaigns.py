@@ -69,13 +69,14 @@ def _latest_rounds(name: ServerName, leader: Leadership, facts: ClusterFacts) ->
 
 
 def _promotions_from_spare(name: ServerName, facts: ClusterFacts) -> Iterator[Place]:
-    """Yield the configurations from which on a server was owed heartbeats again."""
+    """Yield each packet that promoted a spare. Before that, the leader owed it no heartbeats."""
     for before, after in pairwise(facts.configurations):
-        if after.change == "promoted" and _is_spare(name, before) and not _is_spare(name, after):
+        if after.change == "promoted" and is_spare(name, before) and not is_spare(name, after):
             yield after.place
 
 
-def _is_spare(name: ServerName, configuration: ConfigurationFact) -> bool:
+def is_spare(name: ServerName, configuration: ConfigurationFact) -> bool:
+    """Whether a configuration lists a server as a spare, which gets no heartbeats."""
     return any(server.id == name and server.role_name == "spare" for server in configuration.servers)
 
 

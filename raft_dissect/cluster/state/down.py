@@ -233,9 +233,9 @@ class _Server:
         return not self._may_be_observer(refusal) and (self._evidence.sees_tcp or self._lacks_leader(refusal))
 
     def _may_be_observer(self, refusal: Unreached) -> bool:
-        """Whether the refused host may be this member, which has lost its address: it dials that address too.
+        """Whether the connecting host may be this member itself, which still dials an address that it has lost.
 
-        Nothing ties that host to another member, and no other peer fails it.
+        That requires an unidentified host whose other connections all work.
         """
         facts, evidence, sender = self._facts, self._evidence, refusal.sender
         if evidence.links(sender) or evidence.routes(sender) or evidence.is_listed(sender):

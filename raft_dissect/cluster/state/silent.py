@@ -6,7 +6,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.state.campaigns import campaigning
+from raft_dissect.cluster.state.campaigns import campaigning, is_spare
 from raft_dissect.cluster.state.causes import Episode, attempts
 from raft_dissect.cluster.state.delivery import Delivery
 from raft_dissect.cluster.state.quorum import quorum
@@ -352,7 +352,7 @@ def _spare_since(name: ServerName, facts: ClusterFacts) -> Place | None:
     """Return the packet of the configuration that made a server a spare; None if it is not a spare now."""
     since = None
     for configuration in reversed(facts.configurations):
-        if not any(member.id == name and member.role_name == "spare" for member in configuration.servers):
+        if not is_spare(name, configuration):
             break
         since = configuration.place
     return since
