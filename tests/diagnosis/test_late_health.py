@@ -74,3 +74,8 @@ def test_a_reinstalled_stand_by_is_not_said_to_be_catching_up():
 def test_a_removed_member_does_not_claim_that_the_others_have_no_leader():
     line = run("health", str(TEST_DATA / "reported" / "removed-member.health.pcapng.xz")).out
     assert line.startswith("unknown: server 10.77.0.4 is not a member")
+
+
+def test_a_removed_member_stays_reported_once_its_id_is_known():
+    records = run("events", "--json", str(TEST_DATA / "reported" / "removed-member.health.pcapng.xz")).records
+    assert [event["event"] for event in records if event.get("kind") == "not_a_member"] == ["finding_begun"]

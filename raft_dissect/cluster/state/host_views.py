@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts.hosts import Attempts, HostView, MissingRoutes
-from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.hosts import is_sending
+from raft_dissect.cluster.state.rosters import listed_servers
 from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.util.addresses import canonical, is_loopback, split
 from raft_dissect.util.units import SECOND_NS
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import Observations
+    from raft_dissect.values import Member
     from raft_dissect.values.host import Inspection
 
 _ATTEMPTS = ("unanswered", "unacknowledged", "rejected", "refused", "unresolved")
@@ -33,7 +34,7 @@ _TURNED_AWAY = 6
 def host_views(facts: ClusterFacts, evidence: Evidence, inspected: Inspected) -> tuple[HostView, ...]:
     """Return a view for each inspection; `facts.listed` and `facts.rebindings` must already be set."""
     observations, end_ns = inspected.observations, evidence.end.time_ns
-    views = [_attributed(_view(found, facts.listed, end_ns), facts, observations) for found in inspected.inspections]
+    views = [_attributed(_view(found, facts.listed, evidence), facts, observations) for found in inspected.inspections]
     if len(views) == 1:  # merged captures also have packets that never arrived at this host
         attempts = _attempts(views[0], facts.listed, observations, inspected.unreached, end_ns)
         sender = _transfer_from(views[0], facts.listed, observations, end_ns)
@@ -54,10 +55,16 @@ def _disconnected(facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, 
     )
 
 
-def _view(inspection: Inspection, listed: Sequence[ListedServer], end_ns: int) -> HostView:
-    facts = inspection.facts
+def _local_server(own: Member, listed: Sequence[ListedServer], evidence: Evidence) -> ServerName:
+    """Return the name of a host's server. One that was removed, or has not joined, is matched like a further member."""
+    entries = (*listed, listed_servers([*(member for _, member in listed), own], evidence.directory)[-1])
+    return next(name for name, member in entries if member.address == own.address)
+
+
+def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evidence) -> HostView:
+    facts, end_ns = inspection.facts, evidence.end.time_ns
     names = {member.address: name for name, member in listed}
-    own = facts.own and names.get(facts.own.address, hosts_of(facts.own)[0])
+    own = facts.own and _local_server(facts.own, listed, evidence)
     probes = tuple((names[probe.address], probe) for probe in facts.probes or () if probe.address in names)
     age_ns = STABLE_NS if facts.process is None else max(end_ns - facts.process.started_ns, 0)
     young_seconds = age_ns / SECOND_NS if age_ns < STABLE_NS else None
