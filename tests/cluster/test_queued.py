@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raft_dissect.api import analyze
+from tests.support.build.heartbeats import ms
 from tests.support.build.scripts import Script
 from tests.support.paths import SITUATIONS
 
@@ -51,3 +52,12 @@ def test_a_response_does_not_match_a_request_from_an_earlier_connection() -> Non
     first, second = script.facts().elections
     assert (first.term, first.refused) == (2, ())
     assert (second.term, [refusal.voter for refusal in second.refused]) == (3, [2])
+
+
+def test_a_capture_that_starts_mid_connection_counts_each_round_of_pre_votes_once() -> None:
+    """The first request of each stream is delivered only with its second."""
+    script = Script(handshakes=False)
+    for time in (0, 4000, 8000):
+        script.at(time).request_vote(1, 2, 2, pre=1).request_vote(1, 3, 2, pre=1)
+    rounds = [(ms(election.place.time_ns), len(election.requests)) for election in script.facts().elections]
+    assert rounds == [(0, 2), (4000, 2), (8000, 2)]

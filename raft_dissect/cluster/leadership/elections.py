@@ -188,6 +188,8 @@ class Elections:
         """
         rounds = self._latest.setdefault((candidate, pre_vote), {})
         round_ = rounds.get(term)
+        if round_ is not None and round_.first.time_ns - message.place.time_ns > _QUEUED_NS:
+            return self._round_at(message.place, round_)
         again = round_ is not None and voter in round_.requests
         if round_ is None or (again and message.place.time_ns - round_.asked_ns > _QUEUED_NS):
             following = self._following.get(candidate)
@@ -200,6 +202,15 @@ class Elections:
             rounds[term] = round_
             self._rounds.append(round_)
         return round_
+
+    def _round_at(self, place: Place, latest: Round) -> Round:
+        """Return the round of a request that was delivered after its candidate had begun another in the same term.
+
+        If a capture starts mid-connection, each stream's first message is held until its second confirms the framing.
+        """
+        same = latest.candidate, latest.term, latest.pre_vote
+        own = (each for each in self._rounds[:-_MAX_WAITING:-1] if (each.candidate, each.term, each.pre_vote) == same)
+        return next((each for each in own if each.first.time_ns - place.time_ns <= _QUEUED_NS), latest)
 
     def _follow(self, round_: Round, following: tuple[Server, Place] | None, before: Round | None) -> None:
         """Record the candidate's previous leader, and how long that leader had been silent."""
