@@ -66,7 +66,7 @@ def _lost_at(facts: ClusterFacts, moment: Place) -> _Lost | None:
         facts.vantage,
         *(found.server for found in facts.rebindings if facts.vantage in found.servers),
     }
-    missing = {a.server: a for a in facts.absences if a.overlaps(moment, moment) and a.server not in own}
+    missing = {a.server: a for a in facts.absences if a.is_shown(moment, moment) and a.server not in own}
     sought = {lost.address: lost.place for lost in unresolved_members(facts)} if moment == _NOW else {}
     vacant = tuple(sorted(item for item in sought.items() if item[0] not in missing))[:USUAL_VOTERS]
     ends = _behind_blocked_links(facts, moment) if facts.vantage is not None or vacant else ()
@@ -143,7 +143,7 @@ def past_silences(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _past_silence(facts: ClusterFacts, gap: LeaderUnknown) -> Iterator[Finding]:
     before, after = facts.leader_at(gap.first), facts.leader_at(gap.last)
-    ends = [absence.ended for absence in facts.absences if absence.overlaps(gap.first, gap.last)]
+    ends = [found.unwatched or found.ended for found in facts.absences if found.overlaps(gap.first, gap.last)]
     faults = (fault for fault in facts.link_faults if fault.place <= gap.last)
     ends += [fault.ended for fault in faults if fault.ended is None or fault.ended >= gap.first]
     if not ends and before and after and _is_outage(facts, gap, is_replaced=before.leader != after.leader):

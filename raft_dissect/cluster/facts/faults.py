@@ -75,6 +75,10 @@ class Absence(NamedTuple):
         """Whether the server was missing at any time from `first` to `last`."""
         return self.begun.time_ns <= last.time_ns and (self.ended is None or self.ended.time_ns >= first.time_ns)
 
+    def is_shown(self, first: Place, last: Place) -> bool:
+        """Like `overlaps`, but without the time after `unwatched`, in which the server may have been back."""
+        return self.overlaps(first, last) and (self.unwatched is None or self.unwatched >= first)
+
     def __repr__(self) -> str:
         return brief(self, "server", "kind", frame=self.place.frame)
 

@@ -287,7 +287,9 @@ class _Server:
     def _is_at_its_leader(self) -> bool:
         """Whether the capture would show the last leader's messages to this server."""
         leader = max(self._facts.leaders, key=lambda leadership: leadership.last, default=None)
-        if leader is None or leader.leader in (self._name, self._facts.vantage):
+        if leader is None:
+            return self._evidence.sees_tcp  # system calls show a successful connection only once it carries Raft
+        if leader.leader in (self._name, self._facts.vantage):
             return True
         return self._evidence.raft_from(leader.leader, self._name).first_from(leader.first.time_ns) is not None
 

@@ -97,7 +97,7 @@ class Shortage(NamedTuple):
 def shortages(facts: ClusterFacts) -> Iterator[Shortage]:
     """Yield the periods in which too many voters were missing, in chronological order."""
     changes = [(absence.begun, True, absence) for absence in facts.absences]
-    changes += [(end, False, absence) for absence in facts.absences if (end := absence.ended or absence.unwatched)]
+    changes += [(end, False, absence) for absence in facts.absences if (end := absence.unwatched or absence.ended)]
     by_roles: dict[object, Quorum] = {}
     active: list[Absence] = []
     current = None
@@ -122,17 +122,9 @@ def quorum(facts: ClusterFacts, first: Place, last: Place | None = None) -> Quor
     """Return the voters as of `first`, including which of them were missing at any time from `first` to `last`."""
     roles = _roles(facts, first)
     voters, others = roles or (_participants(facts), ())
-    missing: dict[ServerName, Absence] = {}
-    for absence in facts.absences:
-        is_current = absence.unwatched is None or absence.ended is not None or absence.unwatched >= first
-        # While the observer may be at fault, the state of its peers is unknown.
-        if (
-            absence.server in voters
-            and absence.evidence != "isolated"
-            and is_current
-            and absence.overlaps(first, last or first)
-        ):
-            missing[absence.server] = absence
+    shown = (absence for absence in facts.absences if absence.is_shown(first, last or first))
+    # While the observer may be at fault, the state of its peers is unknown.
+    missing = {found.server: found for found in shown if found.server in voters and found.evidence != "isolated"}
     asked = {name for election in facts.elections for name in (election.candidate, *election.requests)}
     all_vote = roles is not None or len(voters) <= USUAL_VOTERS or asked.issuperset(voters)
     return Quorum(voters, roles is not None, all_vote, tuple(missing.values()), others)
