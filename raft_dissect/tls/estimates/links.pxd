@@ -30,6 +30,7 @@ cdef class EncryptedLink:
     cdef public object _burst_first
     cdef public dict _burst_sizes
     cdef public object _bursts
+    cdef public bint _has_fast_timer
     cdef public bint _is_slow
     cdef public long long _entries_ns
     cdef public long long _heartbeat_ns
@@ -68,7 +69,7 @@ cdef class EncryptedLink:
     @cython.locals(run=Run, interval_ns="long long", pause_ns="long long", is_vote=bint, is_late=bint)
     cdef _request(self, long long size, object place, long long time_ns, bint is_turn)
 
-    @cython.locals(since_ns="long long")
+    @cython.locals(since_ns="long long", may_be_stall=bint)
     cdef _measure(self, long long size, long long time_ns, long long interval_ns)
 
     cdef _burst(self, long long size, object place, long long time_ns, bint is_turn)

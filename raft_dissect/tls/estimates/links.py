@@ -85,6 +85,7 @@ class EncryptedLink:
         "_burst_sizes",
         "_bursts",
         "_entries_ns",
+        "_has_fast_timer",
         "_heartbeat_ns",
         "_is_slow",
         "_last_ns",
@@ -151,6 +152,8 @@ class EncryptedLink:
         self.heartbeats: deque[int] = deque(maxlen=_MAX_INTERVALS)
         """The latest measurements of the heartbeat interval, in nanoseconds."""
         self._heartbeat_ns = 0
+        self._has_fast_timer = False
+        """Whether a heartbeat has followed a short pause. One that ends a long pause also fits slow timers."""
         self._measured_ns = measured_ns
         self._run: Run | None = None
         """The last of `runs`, unless a later one was discarded."""
@@ -245,13 +248,15 @@ class EncryptedLink:
             return
         if size <= _MAX_HEARTBEAT:
             since_ns, self._heartbeat_ns = time_ns - self._heartbeat_ns, time_ns
+            self._has_fast_timer = self._has_fast_timer or interval_ns <= _PAUSE_NS
             # Entries in between suppressed one heartbeat. It may have been two, unless the pause was long, but that
             # error matters only if it makes default timers look slow.
             if since_ns <= (2 * interval_ns if interval_ns > _DEFAULT_PAUSE_NS else interval_ns * 7 // 5):
                 self.heartbeats.append(since_ns if since_ns == interval_ns else since_ns // 2)
                 return
         # Under steady writes there are no heartbeats. Pause after pause then shows slow timers, rather than a stall.
-        if interval_ns > _PAUSE_NS and self._run is not None and not (self._heartbeat_ns and self._run.is_leading()):
+        may_be_stall = self._has_fast_timer or size <= _MAX_HEARTBEAT  # after a stall, a heartbeat is overdue
+        if interval_ns > _PAUSE_NS and self._run is not None and not (may_be_stall and self._run.is_leading()):
             self.heartbeats.append(interval_ns)
 
     def _learn_pause(self) -> int:
