@@ -173,7 +173,7 @@ class _Address:
         is_local = any(map(evidence.source_claims, holders))
         visitors = (str(host) for host, _, _ in evidence.visits if _subnet(str(host)) == _subnet(self._host))
         local = (*visitors, *(host for host in evidence.hosts(self._name) if host != self._host))
-        others = {*macs.values(), *(claim.mac for host in local for claim in evidence.source_claims(host))} - {mac}
+        others = {*macs.values(), *(claim.mac for host in local for claim in _best_claims(host, evidence))} - {mac}
         if len(holders) != 1 or len(others) < (1 if is_local else 2):
             return None
         holder = evidence.directory.on(holders[0])
@@ -191,7 +191,7 @@ class _Address:
             host: claim.mac
             for host in sorted(hosts - {self._host})
             if _subnet(host) == _subnet(self._host)
-            for claim in (evidence.source_claims(host) or evidence.claims(host))[-1:]
+            for claim in _best_claims(host, evidence)[-1:]
         }
 
     def abandoned(self) -> Rebinding | None:
@@ -349,6 +349,11 @@ class _Address:
     def _period(self, first: Place, back: Place | None = None) -> Rebinding:
         last = back or self._evidence.end
         return Rebinding(self._name, self._host, "new_host", first, last, is_proven=False, is_over=back is not None)
+
+
+def _best_claims(host: str, evidence: Evidence) -> list[Claim]:
+    """Return the evidence of a host's MAC address. Only the first captured packet of a connection shows its source."""
+    return evidence.source_claims(host) or evidence.claims(host)
 
 
 def _subnet(host: str) -> str:
