@@ -139,7 +139,7 @@ def test_a_reset_of_the_next_slow_heartbeat_is_no_exit():
     """The virtual address fd77::4 fails over. Heartbeats are 3 s apart, but writes make them seem more frequent."""
     found = findings(TEST_DATA / "reported" / "virtual-address-slow-timers.pcap.xz")
     assert "server_down" not in found
-    assert "does not respond at its address" in found["server_unresponsive"]["text"]
+    assert "took over the address of server fd77::4" in found["address_conflict"]["text"]
 
 
 @pytest.mark.parametrize(
