@@ -46,7 +46,7 @@ class Gate:
         self.root_causes: Sequence[Finding] = ()
         """The result of the latest diagnosis."""
         self.is_holding = False
-        """Whether the latest diagnosis has an ongoing finding that awaits confirmation."""
+        """Whether the latest diagnosis has a finding that awaits confirmation."""
         self.is_returning = False
         """Whether the end of an emitted absence awaits confirmation."""
         self.hosts: set[ServerName | None] = set()
@@ -146,9 +146,12 @@ class Gate:
             yield ClusterEvent("quorum_back", max(returns, default=now), count, cluster)
 
     def findings(
-        self, facts: ClusterFacts, evidence: Evidence, cluster: int, *, is_last: bool
+        self, facts: ClusterFacts, evidence: Evidence, cluster: int, *, is_last: bool, is_review: bool = False
     ) -> Iterator[ClusterEvent]:
-        """Diagnose the cluster, and yield the findings that began or ended. With `is_last`, none is held back."""
+        """Diagnose the cluster, and yield the findings that began or ended. With `is_last`, none is held back.
+
+        `is_review` means that diagnoses are minutes apart. A finding that has ended then counts from its start.
+        """
         now = evidence.end
         history = len(facts.elections) + len(facts.configurations) + sum(len(path.events) for path in facts.paths)
         self.due_ns = now.time_ns + max(SECOND_NS, _NS_PER_FACT * history)
@@ -159,10 +162,12 @@ class Gate:
         yield from self._ends(found, unsure)
         roots = [finding for finding in found if finding.caused_by is None and finding.severity != "note"]
         new = sorted((root for root in roots if self._is_new(root, facts)), key=lambda root: root.evidence[:1])
+        if is_review:
+            self._held |= {_key(root): root.evidence[0].time_ns for root in new if root.ended and root.evidence}
         self._held = {key: self._held.get(key, now.time_ns) for key in (*map(_key, new), *withdrawn)}
         waited = {key: NEVER_NS if is_last else now.time_ns - since_ns for key, since_ns in self._held.items()}
         held = [root for root in new if waited[_key(root)] < confirmation.finding_ns(root, facts) or root in unsure]
-        self.is_holding = any(finding.ended is None for finding in held)
+        self.is_holding = bool(held)
         for finding in (finding for finding in new if finding not in held):
             yield from self._begin(finding, now)
         if not is_blind(evidence):  # otherwise a finding may have vanished only because packets were dropped

@@ -314,18 +314,20 @@ class Watch:
         for number, analysis in enumerate(analyses):
             state = self._clusters[analysis]
             is_due = now_ns >= self._diagnosis_ns(analysis, state) or self._is_review_due(analysis, state, now_ns)
-            if (is_due or is_last) and state.is_only_churn:  # earlier reviews have covered that history
-                analysis.forget(now_ns - HISTORY_NS)
+            if (is_due or is_last) and state.is_only_churn and not self._gates[analysis].is_holding:
+                analysis.forget(now_ns - HISTORY_NS)  # earlier reviews have reported that history
             facts = analysis.facts(now_ns) if is_due or is_last else None
             if facts is not None:
                 state.is_diagnosed, state.diagnosed_ns, state.entries = True, now_ns, _entries(analysis)
-                gate = self._gate(analysis, facts)
-                yield from gate.findings(facts, analysis.evidence(now_ns), number, is_last=is_last)
+                gate, evidence = self._gate(analysis, facts), analysis.evidence(now_ns)
+                yield from gate.findings(facts, evidence, number, is_last=is_last, is_review=state.is_only_churn)
 
     def _is_review_due(self, analysis: Analysis, state: _ClusterState, now_ns: int) -> bool:
         """Whether a steady cluster's latencies should be diagnosed before its history is trimmed."""
         if now_ns - self._forgot_ns < _FORGET_NS:
             return False
+        if state.is_only_churn:  # the history spans two intervals, and is expensive to diagnose
+            return state.diagnosed_ns < self._forgot_ns
         is_recent = now_ns - state.changed_ns <= HISTORY_NS + _FORGET_NS
         return is_recent or _entries(analysis) != state.entries or now_ns - state.diagnosed_ns >= _IDLE_DIAGNOSIS_NS
 

@@ -132,10 +132,10 @@ def test_skipped_heartbeats_hide_no_silence_of_the_leader(tmp_path: Path, monkey
     assert found == emitted(path)
 
 
-def test_under_churn_a_summary_counts_no_more_than_ten_minutes(tmp_path: Path) -> None:
+def test_under_churn_the_summaries_leave_no_gap_and_count_at_most_ten_minutes(tmp_path: Path) -> None:
     """The leader is lost every six seconds, which is 100 times in ten minutes."""
     script, path = Script(), tmp_path / "flaps.pcap"
-    for term in range(2, 240):
+    for term in range(2, 340):
         leader = term % 3 + 1
         for follower in {1, 2, 3} - {leader}:
             script.request_vote(leader, follower, term, (1, 1)).vote(follower, leader, term, 1)
@@ -148,3 +148,5 @@ def test_under_churn_a_summary_counts_no_more_than_ten_minutes(tmp_path: Path) -
     records = run("events", "--json", str(path)).records
     counts = re.findall(r"No leader (\d+) times", " ".join(record.get("text") or "" for record in records))
     assert int(counts[-1]) in (99, 100, 101)
+    times = [record["time_ns"] for record in records if record.get("kind") == "no_leader"]
+    assert max(begun - ended for ended, begun in zip(times[1:-1:2], times[2::2], strict=True)) <= 12 * SECOND
