@@ -22,7 +22,7 @@ from raft_dissect.cluster.state.causes import Episode, attempts, verdict
 from raft_dissect.cluster.state.down import closed_port, stopped
 from raft_dissect.cluster.state.handshakes import locked_out
 from raft_dissect.cluster.state.hosts import inspected, refuses_while_running
-from raft_dissect.cluster.state.links import is_lossy
+from raft_dissect.cluster.state.losses import is_lossy
 from raft_dissect.cluster.state.observer import Observers
 from raft_dissect.cluster.state.partitions import cut_off
 from raft_dissect.cluster.state.silent import silent

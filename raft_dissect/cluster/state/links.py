@@ -1,4 +1,4 @@
-"""Detect blocked and lossy links between servers.
+"""Detect blocked links between servers, and combine them with the lossy ones.
 
 A link counts as blocked only while the receiver's host is demonstrably up. If the host is silent, failed attempts to
 reach it are recorded as an absence of the server instead.
@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import LinkFault
-from raft_dissect.cluster.state.backlogs import is_congested
 from raft_dissect.cluster.state.forgotten import with_forgotten
 from raft_dissect.cluster.state.hosts import lacks_address
+from raft_dissect.cluster.state.losses import is_lossy, lossy_links
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -30,16 +30,11 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.timing import Timing
     from raft_dissect.observed.life_signs import LifeSigns
-    from raft_dissect.observed.observations import Loss
     from raft_dissect.values import Place
 
 _FAILURES = ("unanswered", "unacknowledged", "unresolved", "unreachable", "rejected")
 _SUSTAINED_NS = 1_500_000_000
 """A TCP sender stalls within a second if it gets no ACKs, so sending new data for longer proves delivery."""
-_RECOVERED_SEGMENTS = 10 / thresholds.MIN_LOSS_RATE
-"""A lossy link delivers this many segments in a row with a probability of less than 0.005 %."""
-_CONGESTION_LOSS_RATE = 0.05
-"""TCP finds the capacity of a slow link by overflowing its queue, which loses up to about this fraction."""
 
 
 class Outage(NamedTuple):
@@ -78,7 +73,7 @@ class Outage(NamedTuple):
 def link_faults(facts: ClusterFacts, failed: Sequence[Outage], evidence: Evidence) -> tuple[LinkFault, ...]:
     """Return the faults of links in chronological order. A link needs a route, and two addresses that are certain."""
     failed = [outage for outage in failed if not any(_is_unrouted(outage, facts, view) for view in facts.hosts)]
-    losses = [loss for loss in _lossy_links(evidence) if not _is_overflow(loss, facts)]
+    losses = lossy_links(facts, evidence)
     found = (*losses, *_blocked_links(facts, failed, losses, evidence), *_silent_links(facts, evidence))
     faults = [fault for fault in found if not any(_is_misaddressed(fault, doubt) for doubt in facts.rebindings)]
     return tuple(sorted(with_forgotten(faults, facts.unreached, evidence), key=lambda fault: fault.place))
@@ -93,63 +88,6 @@ def _is_unrouted(outage: Outage, facts: ClusterFacts, view: HostView) -> bool:
     if restored is not None and outage.ended is not None:
         return outage.first < restored and any(end in peers for end in ends)
     return outage.ended is None and (any(end in view.unrouted for end in ends) or lacks_address(facts, view))
-
-
-def _lossy_links(evidence: Evidence) -> list[LinkFault]:
-    """Return the links that lost a noticeable share of their segments at random."""
-    by_link: dict[tuple[ServerName, ServerName], list[Loss]] = {}
-    for client, listener, route in evidence.contacts:
-        for loss in route.losses:
-            if evidence.since_ns <= loss.place.time_ns <= evidence.end.time_ns:
-                by_link.setdefault((client, listener) if loss.by_client else (listener, client), []).append(loss)
-    found = (_lossy(*link, run, evidence.end) for link, losses in by_link.items() for run in _runs(sorted(losses)))
-    return [fault for fault in found if fault is not None]
-
-
-def _runs(losses: Sequence[Loss]) -> list[list[Loss]]:
-    """Split losses where the link recovered, so that its good periods do not dilute the rate of a bad one."""
-    runs: list[list[Loss]] = [[]]
-    for loss in losses:
-        if loss.segments < _RECOVERED_SEGMENTS:
-            runs[-1].append(loss)
-        else:
-            runs.append([loss._replace(segments=0)])
-    return runs
-
-
-def loss_rate(losses: Sequence[Loss], least_seconds: int) -> float | None:
-    """Return the fraction of lost segments; None if it is ordinary, or if too few different seconds had a loss.
-
-    One outage, or one overflowing queue, loses a whole window at once.
-    """
-    measured = [loss.segments for loss in losses if loss.segments]
-    rate = len(measured) / max(sum(measured), 1)
-    seconds = {loss.place.time_ns // thresholds.TOGETHER_NS for loss in losses}
-    return rate if len(seconds) >= least_seconds and rate >= thresholds.MIN_LOSS_RATE else None
-
-
-def _lossy(sender: ServerName, receiver: ServerName, losses: Sequence[Loss], end: Place) -> LinkFault | None:
-    if (rate := loss_rate(losses, thresholds.MIN_LOSSES)) is None:
-        return None
-    first, last = losses[0].place, losses[-1].place
-    span_ns = last.time_ns - first.time_ns
-    is_over = end.time_ns - last.time_ns > max(thresholds.LOSSY_STALL_NS, 10 * span_ns // len(losses))
-    return LinkFault(sender, receiver, "loss", first, last, last if is_over else None, len(losses), loss_rate=rate)
-
-
-def is_lossy(losses: Iterable[LinkFault], names: set[ServerName], first: Place, last: Place) -> bool:
-    """Whether random packet loss at a server, or between two servers, explains a stall from `first` to `last`.
-
-    Loss explains a long stall only if other segments kept getting through.
-    """
-    stall_ns = thresholds.LOSSY_STALL_NS
-    return any(
-        names <= {loss.sender, loss.receiver}
-        and loss.place.time_ns - stall_ns <= first.time_ns
-        and last.time_ns <= max(loss.last, first).time_ns + stall_ns
-        and first.time_ns <= loss.last.time_ns + stall_ns
-        for loss in losses
-    )
 
 
 def without_listen_overflows(failures: Sequence[Unreached], evidence: Evidence) -> tuple[Unreached, ...]:
@@ -451,15 +389,6 @@ def _silent_links(facts: ClusterFacts, evidence: Evidence) -> Iterator[LinkFault
 def _is_misaddressed(fault: LinkFault, rebinding: Rebinding) -> bool:
     is_involved = fault.sender in rebinding.servers or fault.receiver in rebinding.servers
     return is_involved and fault.place <= rebinding.last and fault.last >= rebinding.first
-
-
-def _is_overflow(loss: LinkFault, facts: ClusterFacts) -> bool:
-    """Whether a bulk transfer explains the loss: it is low, or so high that random loss would stall the transfer."""
-    rate = loss.loss_rate or 0
-    if rate > _CONGESTION_LOSS_RATE:
-        return rate > 1 / 2 and is_congested(facts, loss.sender, loss.receiver, loss.place)
-    bulk = (backlog for backlog in facts.backlogs if backlog.evidence in ("saturated", "snapshots"))
-    return any((backlog.leader, backlog.follower) == loss[:2] and backlog.place <= loss.place for backlog in bulk)
 
 
 def responses_are_stuck(silence: Silence, failed: Sequence[Outage], timing: Timing) -> bool:

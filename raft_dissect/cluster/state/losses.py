@@ -1,0 +1,88 @@
+"""Detect random packet loss between servers, and decide which stalls it explains."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.facts import LinkFault
+from raft_dissect.cluster.state.backlogs import is_congested
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.observed.observations import Loss
+    from raft_dissect.values import Place
+
+_RECOVERED_SEGMENTS = 10 / thresholds.MIN_LOSS_RATE
+"""A lossy link delivers this many segments in a row with a probability of less than 0.005 %."""
+_CONGESTION_LOSS_RATE = 0.05
+"""TCP finds the capacity of a slow link by overflowing its queue, which loses up to about this fraction."""
+
+
+def lossy_links(facts: ClusterFacts, evidence: Evidence) -> list[LinkFault]:
+    """Return the links that lost a noticeable share of their segments at random."""
+    by_link: dict[tuple[ServerName, ServerName], list[Loss]] = {}
+    for client, listener, route in evidence.contacts:
+        for loss in route.losses:
+            if evidence.since_ns <= loss.place.time_ns <= evidence.end.time_ns:
+                by_link.setdefault((client, listener) if loss.by_client else (listener, client), []).append(loss)
+    found = (_lossy(*link, run, evidence.end) for link, losses in by_link.items() for run in _runs(sorted(losses)))
+    return [fault for fault in found if fault is not None and not _is_overflow(fault, facts)]
+
+
+def _runs(losses: Sequence[Loss]) -> list[list[Loss]]:
+    """Split losses where the link recovered, so that its good periods do not dilute the rate of a bad one."""
+    runs: list[list[Loss]] = [[]]
+    for loss in losses:
+        if loss.segments < _RECOVERED_SEGMENTS:
+            runs[-1].append(loss)
+        else:
+            runs.append([loss._replace(segments=0)])
+    return runs
+
+
+def loss_rate(losses: Sequence[Loss], least_seconds: int) -> float | None:
+    """Return the fraction of lost segments; None if it is ordinary, or if too few different seconds had a loss.
+
+    One outage, or one overflowing queue, loses a whole window at once.
+    """
+    measured = [loss.segments for loss in losses if loss.segments]
+    rate = len(measured) / max(sum(measured), 1)
+    seconds = {loss.place.time_ns // thresholds.TOGETHER_NS for loss in losses}
+    return rate if len(seconds) >= least_seconds and rate >= thresholds.MIN_LOSS_RATE else None
+
+
+def _lossy(sender: ServerName, receiver: ServerName, losses: Sequence[Loss], end: Place) -> LinkFault | None:
+    if (rate := loss_rate(losses, thresholds.MIN_LOSSES)) is None:
+        return None
+    first, last = losses[0].place, losses[-1].place
+    span_ns = last.time_ns - first.time_ns
+    is_over = end.time_ns - last.time_ns > max(thresholds.LOSSY_STALL_NS, 10 * span_ns // len(losses))
+    return LinkFault(sender, receiver, "loss", first, last, last if is_over else None, len(losses), loss_rate=rate)
+
+
+def _is_overflow(loss: LinkFault, facts: ClusterFacts) -> bool:
+    """Whether a bulk transfer explains the loss: it is low, or so high that random loss would stall the transfer."""
+    rate = loss.loss_rate or 0
+    if rate > _CONGESTION_LOSS_RATE:
+        return rate > 1 / 2 and is_congested(facts, loss.sender, loss.receiver, loss.place)
+    bulk = (backlog for backlog in facts.backlogs if backlog.evidence in ("saturated", "snapshots"))
+    return any((backlog.leader, backlog.follower) == loss[:2] and backlog.place <= loss.place for backlog in bulk)
+
+
+def is_lossy(losses: Iterable[LinkFault], names: set[ServerName], first: Place, last: Place) -> bool:
+    """Whether random packet loss at a server, or between two servers, explains a stall from `first` to `last`.
+
+    Loss explains a long stall only if other segments kept getting through.
+    """
+    stall_ns = thresholds.LOSSY_STALL_NS
+    return any(
+        names <= {loss.sender, loss.receiver}
+        and loss.place.time_ns - stall_ns <= first.time_ns
+        and last.time_ns <= max(loss.last, first).time_ns + stall_ns
+        and first.time_ns <= loss.last.time_ns + stall_ns
+        for loss in losses
+    )
