@@ -2,37 +2,32 @@
 
 import json
 import re
+from functools import partial
 
 import pytest
 
 from raft_dissect import api
 from raft_dissect.capture.encoding import pcapng_file
-from raft_dissect.capture.process_records import decode_record, encode_record
 from raft_dissect.commands.referral import with_probe_hint, with_wait_hint
 from raft_dissect.results.condition import conditions
-from raft_dissect.values import Member, Place, TimePassed
+from raft_dissect.values import Member
 from raft_dissect.values.host import HostFacts, Probe, ServerProcess
 from tests.support.build.absences import refused, without_server_2
 from tests.support.build.heartbeats import beat
-from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, SECOND, THREE, host, inspected
+from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, SECOND, THREE, host, inspected, write_inspected
 from tests.support.build.packets import START, Address, Connection
 from tests.support.build.packets import capture as capture_of
 from tests.support.build.scripts import Script, address, command
 from tests.support.build.tcp_fields import sent_at
 from tests.support.build.transformations import by_time, numbered
-from tests.support.drive.command import run, run_on_terminal
+from tests.support.drive.command import run
 
 _ELSEWHERE = RUNNING._replace(other_listeners=("127.0.0.1:9001",))
 
 
 @pytest.fixture
 def capture(tmp_path):
-    def write(facts, packets=(), seconds=10):
-        path = tmp_path / f"{len([*tmp_path.iterdir()])}.pcapng"
-        path.write_bytes(b"".join(pcapng_file([inspected(facts), *packets, inspected(facts, seconds)], 1)))
-        return str(path)
-
-    return write
+    return partial(write_inspected, tmp_path)
 
 
 def health(file, *options):
@@ -480,28 +475,6 @@ def test_an_old_inspection_supplies_only_the_members(tmp_path):
     assert done.out.startswith("healthy: server node1 is leader (term 2); 3/3 voters up")
 
 
-def test_the_report_of_a_bundle_has_the_names_ids_and_roles_of_the_member_table(capture):
-    file = capture(host(2).lasting(), FOLLOWING)
-    (cluster,) = json.loads(run("report", "--json", file).out)["clusters"]
-    listed, table = (
-        [(row["name"], row["id"], row["role"]) for row in each["members"]] for each in (cluster, health(file))
-    )
-    assert listed == table == [(f"node{n}", n, "voter") for n in (1, 2, 3)]
-
-
-def test_the_table_appears_only_on_a_terminal_and_fits_it(capture):
-    file = capture(host(2, probes={3: "refused"}), FOLLOWING)
-    assert len(run("health", file).lines) == 1
-    assert [line.split() for line in run_on_terminal("health", file, env={"NO_COLOR": "1"}).lines[-4:]] == [
-        ["member", "address", "id", "role", "state", "source"],
-        ["node1", "10.0.0.1:9001", "1", "voter", "leader", "traffic"],
-        ["node2", "10.0.0.2:9001", "2", "voter", "follower", "traffic"],
-        ["node3", "10.0.0.3:9001", "3", "voter", "unresponsive", "probe"],
-    ]
-    narrow = run_on_terminal("health", file, columns=48, env={"NO_COLOR": "1"}).lines
-    assert max(map(len, narrow)) <= 48
-
-
 def test_the_files_of_several_members_merge(capture):
     stopped = capture(host(3, process=None, is_damaged=True))
     (record,) = run("health", "--json", capture(host(2, probes={3: "refused"}), FOLLOWING), stopped).records
@@ -514,29 +487,6 @@ def test_anonymize_keeps_the_verdict_and_drops_names_and_addresses(capture, tmp_
     assert run("anonymize", file, str(out)).code == 0
     assert states(health(str(out))) == states(health(file)) == ["leader", "follower", "unresponsive"]
     assert not [secret for secret in (b"node", b"db3", b"invalid", b"10.0.0.") if secret in out.read_bytes()]
-
-
-@pytest.mark.parametrize(
-    "record",
-    [
-        "",
-        "[]",
-        '{"members":[{}]}',
-        '{"term":"1"}',
-        '{"term":true}',
-        '{"probes":[{"address":"a","outcome":"new"}]}',
-        '{"blocking_file":"\\u001b[2J"}',
-        "[" * 60_000,
-    ],
-    ids=range(8),
-)
-def test_a_damaged_record_is_skipped(record):
-    assert decode_record(b"inspected " + record.encode(), Place(5, 0)) == TimePassed(5)
-
-
-def test_a_record_of_a_later_release_keeps_its_known_facts():
-    event = inspected(host(2, probes={}))
-    assert decode_record(encode_record(event).replace(b"{", b'{"later":1,'), event.place) == event
 
 
 def test_a_watch_that_the_time_limit_cuts_short_keeps_faults_but_is_never_healthy(capture):

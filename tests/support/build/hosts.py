@@ -1,5 +1,6 @@
 """Inspections of the members' hosts, and the traffic that goes with them. Server 1 leads."""
 
+from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.values import Member, Place, ProcessEvent
 from raft_dissect.values.host import HostFacts, Probe, ServerProcess
 from tests.support.build.heartbeats import beat, heartbeats
@@ -24,3 +25,10 @@ def host(at, roles=THREE, probes=None, **fields):
 
 def inspected(facts, seconds=0):
     return ProcessEvent("inspected", Place(START + int(seconds * SECOND), 0), (), facts=facts)
+
+
+def write_inspected(folder, facts, packets=(), seconds=10):
+    """Write a new capture with the packets between two equal inspections, and return its path."""
+    path = folder / f"{len([*folder.iterdir()])}.pcapng"
+    path.write_bytes(b"".join(pcapng_file([inspected(facts), *packets, inspected(facts, seconds)], 1)))
+    return str(path)
