@@ -96,13 +96,14 @@ def _without_leader(
     leads = after is not None and until.time_ns - after.last.time_ns <= evidence.timing.following_ns
     if after is not None and leads and after.leader in ends:
         # A leader that has lost all its followers keeps sending until it steps down, after two election timeouts.
+        # What it does once the link has recovered says nothing about its other links before that.
         others = {link.sender for link in evidence.links(after.leader)} - ends
         since_ns = fault.place.time_ns + thresholds.TOGETHER_NS
-        is_answered = any(evidence.raft_from(other, after.leader).first_from(since_ns) for other in others)
+        is_answered = any(evidence.raft_from(other, after.leader).within(since_ns, until.time_ns) for other in others)
         assumed = facts.election_timeout_seconds if facts.estimated else SLOWEST
         longest_timeout = facts.election_timeout_bounds[1] or assumed
         # A former leader's last requests are retransmitted, so the first one in a late capture proves nothing.
-        stays = after.last.time_ns - max(since_ns, after.first.time_ns) > 2e9 * longest_timeout
+        stays = min(after.last, until).time_ns - max(since_ns, after.first.time_ns) > 2e9 * longest_timeout
         return (ends - {after.leader}).pop() if is_answered or stays else None
     if before is not None and leads and before.leader in ends:
         return (ends - {before.leader}).pop() if _kept_its_quorum(before, fault, evidence) else before.leader
