@@ -142,7 +142,7 @@ def _recovery(failures: Sequence[Unreached], evidence: Evidence) -> Place | None
     # The kernel reports a host as unreachable seconds after the attempt began, when the link may already work again.
     since_ns = after_ns - thresholds.BLOCKED_NS * (last.kind == "unreachable")
     proofs += [max(each.ended, last.last) for each in failures if each.ended and each.ended.time_ns >= since_ns]
-    if not _are_large(failures):
+    if not (_are_large(failures) or _is_overtaken(Outage(sender, receiver, (*failures,), None), evidence)):
         answered = evidence.at_port(receiver, "accepted", sender) | evidence.at_port(receiver, "refused", sender)
         proofs.append(answered.first_from(after_ns))
     starts = [flow.sustained_from(after_ns, _SUSTAINED_NS) for flow in _proof_of_delivery(sender, receiver, evidence)]
@@ -347,7 +347,8 @@ def _kind(outage: Outage, evidence: Evidence) -> LinkFaultKind:
 def _is_overtaken(outage: Outage, evidence: Evidence) -> bool:
     """Whether a segment of unknown size keeps failing, although later segments and a new connection got through.
 
-    With `--process -i`, segment sizes count plaintext, so they omit data that the process never read.
+    With `--process -i`, segment sizes count plaintext, so they omit data that the process never read, and
+    the TLS handshake.
     """
     if not evidence.lifecycle or any(
         failure.kind != "unacknowledged" or not failure.size for failure in outage.failures
@@ -356,8 +357,8 @@ def _is_overtaken(outage: Outage, evidence: Evidence) -> bool:
     receiver, sender, first_ns = outage.receiver, outage.sender, outage.first.time_ns
     failed_ns = outage.last_failure_ns(evidence.end)
     selective = evidence.at_port(receiver, "selective", sender).within(first_ns - thresholds.TOGETHER_NS, failed_ns)
-    greeted = evidence.at_port(receiver, "greeted", sender).within(first_ns + thresholds.TOGETHER_NS, failed_ns)
-    return selective is not None and greeted is not None
+    accepted = evidence.at_port(receiver, "accepted", sender).within(first_ns + thresholds.TOGETHER_NS, failed_ns)
+    return selective is not None and accepted is not None
 
 
 def _silent_links(facts: ClusterFacts, evidence: Evidence) -> Iterator[LinkFault]:
