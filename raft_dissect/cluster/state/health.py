@@ -62,8 +62,9 @@ def _is_active(facts: ClusterFacts, name: ServerName, since: Place) -> bool:
     """Whether a server sent a message since `since`, tried to connect without being cut off, or is seen to run."""
     if any(view.shows_running(name) for view in facts.hosts):
         return True
-    blocked = (fault for fault in facts.link_faults if fault.stops_raft and not fault.ended)
-    if name != facts.vantage and any(fault.receiver == name for fault in blocked):
+    unreached = {fault.receiver for fault in facts.link_faults if fault.stops_raft and not fault.ended}
+    unreached |= {found.server for found in facts.absences if found.evidence == "isolated" and not found.ended}
+    if name != facts.vantage and name in unreached:
         return False  # it may send, but cannot be shown to take part in an election
     kinds = ("refused", "unanswered") if name == facts.vantage else ("refused",)
     attempts = (failure for failure in facts.unreached if failure.sender == name and failure.kind in kinds)
