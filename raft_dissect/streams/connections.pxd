@@ -3,6 +3,10 @@
 import cython
 
 from raft_dissect.streams.directions cimport Direction
+from raft_dissect.streams.segments cimport Segment
+
+cdef int ACK, SYN, IGNORED, IN_ORDER, NO_DATA, NOTHING, OTHER
+cdef long long UNKNOWN
 
 
 cdef class Connection:
@@ -11,7 +15,7 @@ cdef class Connection:
     cdef public long long attempts
     cdef public bint ignored, closed, answered, awaited, given_up, ending, lingers, is_on_wire
 
-    cdef note_origin(self, segment)
+    cdef note_origin(self, Segment segment)
 
     @cython.locals(there=Direction, back=Direction, direction=Direction)
     cpdef update_fast_mode(self)
@@ -21,5 +25,5 @@ cpdef Direction new_direction(key, stream, options, events, place)
 cdef _kind_of_framer(options)
 cdef bint _is_identified(Direction direction) except -1
 cdef bint _is_steady(Direction direction) except -1
-cpdef bint reuses_ports(Direction direction, segment) except -1
-cdef bint _is_second_syn_ack(Direction direction, segment) except -1
+cpdef bint reuses_ports(Direction direction, Segment segment) except -1
+cdef bint _is_second_syn_ack(Direction direction, Segment segment) except -1

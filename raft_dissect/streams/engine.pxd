@@ -6,6 +6,7 @@ from raft_dissect.streams.connections cimport Connection
 from raft_dissect.streams.directions cimport Direction
 from raft_dissect.streams.fastpath cimport FastPath
 from raft_dissect.streams.observer cimport Observer
+from raft_dissect.streams.segments cimport Segment
 from raft_dissect.streams.transport cimport Transport
 from raft_dissect.values.batches cimport MessageBatch
 
@@ -33,18 +34,18 @@ cdef class Engine:
     cdef _count_diagnostic(self, diagnostic)
 
     @cython.locals(direction=Direction, connection=Connection, flags=int)
-    cdef _segment(self, segment, place)
+    cdef _segment(self, Segment segment, place)
 
     @cython.locals(connection=Connection, flags=int)
-    cdef _take(self, Direction direction, segment, place)
+    cdef _take(self, Direction direction, Segment segment, place)
 
     cdef _await_answer(self, Connection connection)
     cdef _wait_for(self, connection, direction)
     cdef _set_timer(self, time_ns, connection, direction)
     cdef _linger(self, Connection connection)
     cdef _set_due(self)
-    cdef _stray(self, Direction direction, segment, place)
-    cdef _payload(self, Direction direction, segment, place)
+    cdef _stray(self, Direction direction, Segment segment, place)
+    cdef _payload(self, Direction direction, Segment segment, place)
     cdef _enforce_limits(self, Direction direction, place)
     cdef _member_list(self, direction, chunk)
     cdef _limit(self, Direction direction, detail, size)

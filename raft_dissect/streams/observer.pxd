@@ -4,6 +4,7 @@ import cython
 
 from raft_dissect.observed.observations cimport Connections, ObservedConnection
 from raft_dissect.streams.directions cimport Direction
+from raft_dissect.streams.segments cimport Segment
 
 cdef int ACK, FIN, RST, SYN
 
@@ -12,10 +13,10 @@ cdef class Observer:
     cdef readonly object observations
 
     @cython.locals(flags=int, observed=ObservedConnection)
-    cdef segment(self, Direction direction, segment, place)
+    cdef segment(self, Direction direction, Segment segment, place)
 
     @cython.locals(observed=ObservedConnection)
-    cdef payload(self, Direction direction, segment, position, place)
+    cdef payload(self, Direction direction, Segment segment, position, place)
 
     cdef over(self, Direction direction)
     cdef _first_request(self, ObservedConnection observed, data, place)

@@ -23,10 +23,10 @@ _IPV4_LENGTH = 4
 _TCP = 6
 _MAX_NESTING = 8
 """Maximum link, tunnel and label headers before the TCP header."""
-_TCP_HEAD = struct.Struct(">IIBB")
-_USUAL_HEADERS = struct.Struct(">12x3sxHHHxB2x12sIIBB")
-"""Ethernet, IPv4 without options, and TCP up to its flags."""
-_ETHERNET, _USUAL_IPV4, _USUAL_TCP_OFFSET = 1, b"\x08\x00\x45", 34
+_unpack_numbers = struct.Struct(">II").unpack_from
+_ETHERNET = 1
+_USUAL_NETWORK = 14, ETHERTYPE_IPV4
+"""IPv4 directly after an Ethernet header."""
 _IPV4_HEADER = struct.Struct(">BBHHHBBH")
 _IPV6_HEADER = struct.Struct(">IHBB")
 _TTL = 64
@@ -46,25 +46,36 @@ def opens_probe(header: bytes) -> bool:
     return header[20:24] == _PROBE_OPTION and header[12] >> 4 > 5 and header[13] & (SYN | ACK) == SYN
 
 
-class Segment(NamedTuple):
-    """One TCP segment as it was captured."""
+class Segment:
+    """One TCP segment as it was captured. It is not a named tuple, so that compiled code reads its fields directly."""
 
-    key: bytes
-    """Addresses and ports of the direction: source and destination host, then source and destination port."""
-    sequence: int
-    acknowledgement: int
-    flags: int
-    """FIN, SYN, RST and ACK bits of the TCP header."""
-    data: bytes
-    """The captured part of the payload."""
-    length: int
-    """Payload size on the wire. It exceeds `len(data)` if the snaplen truncated the packet."""
-    packet: bytes
-    """The whole packet, for access to further header fields."""
-    tcp: int
-    """Offset of the TCP header in the packet."""
-    identification: int
-    """The IPv4 identification, which Linux increments for each packet of a connection; 0 if there is none."""
+    __slots__ = ("acknowledgement", "data", "flags", "identification", "key", "length", "packet", "sequence", "tcp")
+
+    def __init__(self, packet: bytes, hosts: bytes, tcp: int, end: int, identification: int) -> None:
+        """`tcp` and `end` are the offsets at which the segment starts and ends. Its flags must have been captured."""
+        start = tcp + (packet[tcp + 12] >> 4) * 4
+        self.key = hosts + packet[tcp : tcp + 4]
+        """Addresses and ports of the direction: source and destination host, then source and destination port."""
+        numbers: tuple[int, int] = _unpack_numbers(packet, tcp + 4)
+        self.sequence, self.acknowledgement = numbers
+        self.flags = packet[tcp + 13]
+        """FIN, SYN, RST and ACK bits of the TCP header."""
+        self.data = packet[start:end]
+        """The captured part of the payload."""
+        self.length = end - start
+        """Payload size on the wire. It exceeds `len(data)` if the snaplen truncated the packet."""
+        self.packet = packet
+        """The whole packet, for access to further header fields."""
+        self.tcp = tcp
+        """Offset of the TCP header in the packet."""
+        self.identification = identification
+        """The IPv4 identification, which Linux increments for each packet of a connection; 0 if there is none."""
+
+    def following(self, previous: Segment) -> Segment:
+        """Return a copy whose `sequence` and `length` also cover the directly preceding segment."""
+        joined = Segment(self.packet, self.key[:-4], self.tcp, len(self.packet), self.identification)
+        joined.data, joined.sequence, joined.length = self.data, previous.sequence, previous.length + self.length
+        return joined
 
     @property
     def is_probe(self) -> bool:
@@ -194,12 +205,11 @@ def host_text(host: bytes) -> str:
 
 def decode_segment(packet: Packet) -> Segment | Fragment | str:
     """Return the packet's TCP segment or IP fragment, or a short reason why it has neither."""
-    data, end = packet.data, packet.original_length
-    if packet.link_type == _ETHERNET and (usual := _usual_segment(data)) is not None:
-        return usual
-    found: Segment | Fragment | Network | str = network_layer(packet.link_type, data)
+    data, end = bytes(packet.data), packet.original_length
+    is_usual = packet.link_type == _ETHERNET and data.startswith(b"\x08\x00", 12)
+    found: Segment | Fragment | Network | str = _USUAL_NETWORK if is_usual else network_layer(packet.link_type, data)
     for _ in range(_MAX_NESTING):
-        if isinstance(found, (str, Segment, Fragment)):
+        if isinstance(found, (Segment, str, Fragment)):
             return found
         offset, ethertype = found
         if ethertype == ETHERTYPE_IPV4:
@@ -209,18 +219,6 @@ def decode_segment(packet: Packet) -> Segment | Fragment | str:
         else:
             found = below_network(data, offset, ethertype)
     return found if isinstance(found, (str, Segment, Fragment)) else "headers nested too deeply"
-
-
-def _usual_segment(data: bytes) -> Segment | None:
-    """A shortcut for TCP in an unfragmented IPv4 packet directly after an Ethernet header; None for anything else."""
-    if len(data) < _USUAL_HEADERS.size:
-        return None
-    kind, total, identification, fragment, protocol, key, sequence, ack, words, flags = _USUAL_HEADERS.unpack_from(data)
-    start, end = _USUAL_TCP_OFFSET + (words >> 4) * 4, 14 + total
-    if kind != _USUAL_IPV4 or protocol != _TCP or fragment & 0x3FFF or not _USUAL_TCP_OFFSET + 20 <= start <= end:
-        return None
-    fields = key, sequence, ack, flags, data[start:end], end - start, data, _USUAL_TCP_OFFSET, identification
-    return tuple.__new__(Segment, fields)  # twice as fast as the constructor
 
 
 def _ipv4(data: bytes, offset: int, original_length: int) -> Segment | Fragment | Network | str:
@@ -284,10 +282,6 @@ def _tcp(data: bytes, offset: int, end: int, hosts: bytes, identification: int) 
     """Parse the segment at `offset`. `end` is the end of the IP packet on the wire, before link-layer padding."""
     if len(data) < offset + 14:
         return "cut TCP header"
-    sequence, acknowledgement, words, flags = _TCP_HEAD.unpack_from(data, offset + 4)
-    start = offset + (words >> 4) * 4
-    if start < offset + 20 or start > end:
+    if not 20 <= (data[offset + 12] >> 4) * 4 <= end - offset:
         return "broken TCP header"
-    key = hosts + data[offset : offset + 4]
-    payload = data[start:end]
-    return Segment(key, sequence, acknowledgement, flags, payload, end - start, data, offset, identification)
+    return Segment(data, hosts, offset, end, identification)

@@ -4,7 +4,9 @@ import cython
 
 from raft_dissect.streams.connections cimport Connection
 from raft_dissect.streams.directions cimport Direction
+from raft_dissect.streams.segments cimport Segment
 
+cdef int ACK, RST, SYN
 cdef long long UNKNOWN
 
 
@@ -14,22 +16,22 @@ cdef class Transport:
     cdef public bint sees_acknowledgements
 
     @cython.locals(connection=Connection, client=Direction)
-    cdef answers(self, Direction direction, segment, place)
+    cdef answers(self, Direction direction, Segment segment, place)
 
-    cdef is_syn_after_refusal(self, Direction direction, segment, place)
+    cdef is_syn_after_refusal(self, Direction direction, Segment segment, place)
 
     @cython.locals(connection=Connection)
-    cdef _note_syn(self, Direction direction, segment, place)
+    cdef _note_syn(self, Direction direction, Segment segment, place)
 
     cdef _answered(self, Connection connection, Direction client, place)
-    cdef acknowledges(self, Direction direction, segment, place)
+    cdef acknowledges(self, Direction direction, Segment segment, place)
     cdef unconfirmed(self, Direction direction)
-    cdef data(self, Direction direction, segment, position, place)
-    cdef _retransmitted(self, Direction direction, segment, position, place)
+    cdef data(self, Direction direction, Segment segment, position, place)
+    cdef _retransmitted(self, Direction direction, Segment segment, position, place)
     cdef _report_lost_ack(self, Direction direction, place)
-    cdef _out_of_order(self, Direction direction, segment, position, place)
-    cdef zero_window(self, Direction direction, segment, place)
-    cdef ends(self, Connection connection, segment, place)
+    cdef _out_of_order(self, Direction direction, Segment segment, position, place)
+    cdef zero_window(self, Direction direction, Segment segment, place)
+    cdef ends(self, Connection connection, Segment segment, place)
 
     @cython.locals(direction=Direction)
     cdef ended(self, Connection connection)

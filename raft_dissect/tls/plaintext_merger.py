@@ -162,7 +162,7 @@ class _Direction:
         """Keep a packet for alignment. Duplicates are skipped, and the segments of one write are joined."""
         last_ns, last = self._unplaced[-1] if self._unplaced else (0, None)
         if last is not None and not _is_pushed(last) and segment.sequence == last.sequence + last.length & _MASK:
-            self._unplaced[-1] = last_ns, segment._replace(sequence=last.sequence, length=last.length + segment.length)
+            self._unplaced[-1] = last_ns, segment.following(last)
         elif (last is None or last.sequence != segment.sequence) and len(self._unplaced) < _MAX_UNPLACED:
             self._unplaced.append((time_ns, segment))
 

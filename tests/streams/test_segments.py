@@ -47,7 +47,13 @@ def assert_expected_segment(segment: object, source: Address = CLIENT, destinati
     assert isinstance(segment, Segment)
     assert endpoints_of(segment.key) == (Endpoint(*source), Endpoint(*destination))
     assert ports_of(segment.key) == (source.port, destination.port)
-    assert segment[1:6] == (7, 9, PSH | ACK, DATA, len(DATA))
+    assert (segment.sequence, segment.acknowledgement, segment.flags, segment.data, segment.length) == (
+        7,
+        9,
+        PSH | ACK,
+        DATA,
+        len(DATA),
+    )
 
 
 @pytest.mark.parametrize("link", LINKS)

@@ -79,7 +79,13 @@ def assert_is_inner(segment: object, kind: str) -> None:
     inner = INNER[kind]
     assert (str(source.host), str(destination.host)) == (inner.src, inner.dst)
     assert (source.port, destination.port) == (40000, 9001)
-    assert segment[1:6] == (7, 9, 0x18, DATA, len(DATA))
+    assert (segment.sequence, segment.acknowledgement, segment.flags, segment.data, segment.length) == (
+        7,
+        9,
+        0x18,
+        DATA,
+        len(DATA),
+    )
 
 
 @pytest.mark.parametrize("kind", INNER)
