@@ -241,9 +241,8 @@ class Analysis:
 
     def _opened(self, stream: Stream, place: Place) -> None:
         self._resolve_names(stream)
-        self.servers.identities.opened(stream)
+        sender, receiver = self.servers.opened(stream)
         self.paths.stream(stream, place)
-        sender, receiver = self.servers.sender(stream), self.servers.receiver(stream)
         self.elections.opened(sender, receiver)
         self.replication.opened(sender, receiver)
         if self.servers.restarts.opened(stream, sender, receiver, place):

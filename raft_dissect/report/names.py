@@ -64,6 +64,7 @@ class ServerNames:
             (server.name, _or_host(analysis.servers.addresses_of(server), server.sending_host))
             for analysis in analyses
             for server in analysis.servers.all()
+            if self._addresses.get(server.name) != tuple(server.addresses)
         )
 
     def learn_identities(self, identities: Identities) -> None:

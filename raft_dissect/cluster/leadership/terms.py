@@ -164,7 +164,4 @@ def _merged(changes: Iterable[TermChange]) -> list[TermChange]:
 
 
 _place_of = attrgetter("place")
-
-
-def _time_of(change: TermChange) -> int:
-    return change.place.time_ns
+_time_of = attrgetter("place.time_ns")

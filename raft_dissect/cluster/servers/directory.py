@@ -79,6 +79,8 @@ class Directory:
         self._dns_names: dict[str, str] = {}  # by host
         self._listed: Sequence[Member] = ()
         self._process_hosts: dict[str, tuple[str, ...]] = {}  # by each of them
+        self.changes = 0
+        """Incremented whenever a binding changes, so that callers can invalidate their caches."""
 
     # Recording
 
@@ -156,6 +158,7 @@ class Directory:
         self._changed()
 
     def _changed(self) -> None:
+        self.changes += 1
         self.__dict__.pop("_index", None)
 
     # What the servers state

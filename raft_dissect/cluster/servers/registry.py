@@ -10,6 +10,7 @@ from raft_dissect.cluster.facts import ServerFact
 from raft_dissect.cluster.servers.identity import Identities
 from raft_dissect.cluster.servers.restarts import Restarts
 from raft_dissect.util.addresses import split
+from raft_dissect.util.bounded import put
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -176,6 +177,8 @@ class Servers:
         self._unknown: dict[str, Server] = {}
         self._senders: dict[int, Server] = {}  # by stream number
         self._receivers: dict[int, Server] = {}
+        self._routes: dict[object, tuple[object, Server, Server]] = {}
+        """The ends of the latest connection with each handshake, source and destination, and the bindings' version."""
         self.identified = 0
         """Incremented when a server known only by its host gets an id, so that callers can invalidate cached names."""
 
@@ -228,6 +231,20 @@ class Servers:
             ids = [id_ for id_ in self._by_id if {id_} == self.directory.stated_on(host)]
             if ids:
                 self._identified(ids[0], host, host)
+
+    def opened(self, stream: Stream) -> tuple[Server, Server]:
+        """Record a stream's handshake, and return its sender and receiver."""
+        route = stream.handshake, stream.source.host, stream.destination
+        version = self.directory.changes, self.identities.changes, len(self._unknown)
+        known = self._routes.get(route)
+        if known is not None and known[0] == version and known[1].sending_host == stream.source.host:
+            _, self._senders[stream.number], self._receivers[stream.number] = known  # a reconnect changes no binding
+            return known[1:]
+        self.identities.opened(stream)
+        sender, receiver = self.sender(stream), self.receiver(stream)
+        if not self._unknown:
+            put(self._routes, route, (version, sender, receiver))
+        return sender, receiver
 
     def sender(self, stream: Stream) -> Server:
         known = self._senders.get(stream.number)
