@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from typing import TYPE_CHECKING
 
 from raft_dissect.events.watch import TICK_NS
@@ -70,12 +69,12 @@ class WatchDriver:
                 former = row
                 begin, row = self._skip_ticks(batch, row, ordinary, last_ns)
                 skipped = row > former
-            end = bisect_left(batch.times, self._next_ns, row, ordinary)
+            end = batch.first_from(self._next_ns, row, ordinary)
             if end > begin:
                 self._clusters.feed_rows(batch, row, end)
                 self._watch.note_messages(batch, begin, end)
                 begin = row = end
-            yield from self._advance_to(min(batch.times[row], last_ns) if row < ordinary else last_ns)
+            yield from self._advance_to(min(batch.time_ns(row), last_ns) if row < ordinary else last_ns)
         self._clusters.feed_batch(batch, row)
         self._watch.note(batch, begin)
         if now_ns:  # a diagnostic can precede the first packet, and ticks must not start in 1970
@@ -92,15 +91,15 @@ class WatchDriver:
         until_ns -= until_ns % TICK_NS
         if until_ns < self._next_ns:
             return row, row
-        end = bisect_left(batch.times, until_ns, row, end)
+        end = batch.first_from(until_ns, row, end)
         cluster = self._clusters.only(batch, row, end, will_retain=True)
         if cluster is None:
             return row, row
         first, row = row, cluster.consume_steady(batch, row, end)
         self._clusters.retain(batch, first, row)
         if row < end:
-            until_ns = batch.times[row] - batch.times[row] % TICK_NS
-        begin = bisect_left(batch.times, until_ns, first, row)
+            until_ns = batch.time_ns(row) // TICK_NS * TICK_NS
+        begin = batch.first_from(until_ns, first, row)
         self._watch.note_steady(batch, first, begin, until_ns)
         self._next_ns = until_ns + TICK_NS * (row < end)
         return begin, row

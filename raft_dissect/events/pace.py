@@ -66,7 +66,7 @@ class Pace:
             return
         if self._is_silent:
             self.due_ns = 0
-        last_ns = batch.times[end - 1]
+        last_ns = batch.time_ns(end - 1)
         for sender in map(_sender_key, set(batch.streams[row:end])):
             previous_ns = self._last_message_ns.get(sender)
             if previous_ns is None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from operator import attrgetter
 from typing import TYPE_CHECKING, Protocol
 
@@ -157,16 +156,16 @@ class Watch:
 
     def note_steady(self, batch: MessageBatch, row: int, end: int, until_ns: int) -> None:
         """Record messages of several ticks, during which no sender paused before `until_ns`."""
-        row = bisect_left(batch.times, until_ns - PAUSE_NS, row, end)  # every sender has sent since then
+        row = batch.first_from(until_ns - PAUSE_NS, row, end)  # every sender has sent since then
         while row < end:
-            tick_ns = batch.times[row] - batch.times[row] % TICK_NS + TICK_NS
-            first, row = row, bisect_left(batch.times, tick_ns, row, end)
+            tick_ns = batch.time_ns(row) // TICK_NS * TICK_NS + TICK_NS
+            first, row = row, batch.first_from(tick_ns, row, end)
             self._pace.record_messages(batch, first, row, is_continuous=True)
 
     def steady_until(self, batch: MessageBatch, row: int, end: int) -> int:
         """Return the value that `due_ns` would have after these messages, if all are steady-state messages."""
         forget_ns = self._forgot_ns + _FORGET_NS
-        end = bisect_left(batch.times, forget_ns, row, end)
+        end = batch.first_from(forget_ns, row, end)
         if row == end:
             return forget_ns
         # A leader is a sender too, so its silence ends the steady period before it ends a throttle's delay.

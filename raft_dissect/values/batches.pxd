@@ -77,6 +77,10 @@ cdef class MessageBatch:
     cpdef bint is_whole(self, Py_ssize_t row) except -1
     cpdef preamble(self, Py_ssize_t row)
     cpdef place(self, Py_ssize_t row)
+    cpdef long long time_ns(self, Py_ssize_t row) except? -1
+
+    @cython.locals(middle=Py_ssize_t)
+    cpdef Py_ssize_t first_from(self, time_ns, Py_ssize_t row, Py_ssize_t end) except -1
 
     @cython.locals(message=Message, at=Py_ssize_t, end=Py_ssize_t)
     cpdef Message message(self, Py_ssize_t row)

@@ -360,6 +360,20 @@ class MessageBatch:
         kept = self._kept.get(row)
         return _new_tuple(Place, (self.times[row], self.frames[row], self.file)) if kept is None else kept.place
 
+    def time_ns(self, row: int) -> int:
+        """Return a row's time. In the compiled build, plain Python creates a new view for each access to a column."""
+        return self.times[row]
+
+    def first_from(self, time_ns: int, row: int, end: int) -> int:
+        """Return the first row at or after a time, or `end`. The rows from `row` up to `end` must be in order."""
+        while row < end:
+            middle = (row + end) // 2
+            if self.times[middle] < time_ns:
+                row = middle + 1
+            else:
+                end = middle
+        return row
+
     def message(self, row: int) -> Message:
         kept = self._kept.get(row)
         if kept is not None:
