@@ -124,7 +124,8 @@ class _Periods:
         facts, evidence = self._facts, self._evidence
         members = self._unprobed(gap)
         stopped = tuple(absence for absence in members.missing if absence.evidence in ("refused", "exited"))
-        if _may_lead_alone(facts, members, gap, evidence):
+        may_be_outdated = _may_lead_alone(facts, members, gap, evidence) or _may_have_handed_over(facts, members)
+        if may_be_outdated and not _are_sought(members, gap, evidence):
             return False
         if members.is_known and members._replace(missing=stopped).lacking:
             return True  # a refusal is a response, so no fault at the capture point can explain it
@@ -138,18 +139,35 @@ class _Periods:
 
 
 def _may_lead_alone(facts: ClusterFacts, members: Quorum, gap: Leaderless, evidence: Evidence | None) -> bool:
-    """Whether the leader of two voters may have demoted the one that stopped, which needs no message.
-
-    Otherwise it keeps connecting to that voter, and only a capture that shows those attempts rules a demotion out.
-    """
+    """Whether the leader of two voters may have demoted the one that stopped, which needs no message."""
     leader = facts.leader_at(gap.first)
     if leader is None or len({*members.voters}) != 2 or [found.kind for found in members.missing] != ["down"]:
         return False
     (survivor,) = {*members.voters} - {members.missing[0].server}
     may_have_won = evidence is not None and evidence.drops.within(gap.first.time_ns, members.missing[0].begun.time_ns)
-    tried = sum(lost.times for lost in facts.unreached if lost.sender == survivor and lost.last > gap.first)
-    rounds = (gap.last.time_ns - gap.first.time_ns) // facts.timing.campaign_ns
-    return (leader.leader == survivor or bool(may_have_won)) and tried < max(rounds, thresholds.MIN_REFUSALS)
+    return leader.leader == survivor or bool(may_have_won)
+
+
+def _may_have_handed_over(facts: ClusterFacts, members: Quorum) -> bool:
+    """Whether the stopped voters may have passed their roles on since the user's member list was saved.
+
+    A voter does so in a clean stop, after the last update of its own list. A running voter would show the new leader.
+    """
+    is_undated = bool(facts.rosters) and not (facts.rosters[-1].place or facts.configuration or facts.hosts)
+    stopped = {absence.server for absence in members.missing if absence.evidence == "refused"}
+    if not is_undated or not members.lacking or len(stopped) < len(members.missing):
+        return False
+    has_successor = not facts.still_missing.issuperset(members.others)
+    return has_successor and not any(map(facts.last_seen, {*members.voters} - stopped))
+
+
+def _are_sought(members: Quorum, gap: Leaderless, evidence: Evidence | None) -> bool:
+    """Whether the stopped voters are still needed, which confirms roles that may be outdated.
+
+    Raft, and clients without a leader, retry every second. A leader tries a former voter only a few times a minute.
+    """
+    refusals = (evidence.at_port(absence.server, "refused") for absence in members.missing) if evidence else ()
+    return any(refused.sustained_from(gap.first.time_ns, thresholds.BLOCKED_NS) for refused in refusals)
 
 
 def _since_sole_voter_stopped(facts: ClusterFacts, gap: Leaderless) -> Leaderless:
