@@ -34,7 +34,8 @@ def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: 
     # A new replica owes no response until it has received and persisted the database.
     due = (episode for episode in found if not facts.is_joining(name, episode.ended or evidence.end))
     unanswered = (episode for episode in due if not server.may_respond(episode))
-    return [*unanswered, *server.as_former_leader(), *campaigning(facts, name, evidence)] or [*server.when_demoted()]
+    episodes = [*unanswered, *server.as_former_leader(), *campaigning(facts, name, evidence)]
+    return episodes or [*server.when_demoted(), *server.throughout()]
 
 
 class _Server:
@@ -338,6 +339,47 @@ class _Server:
         is_idle = not self._delivery.working.first_from(last.time_ns + self._timing.hung_ns)
         if (was_led or was_replaced) and is_idle and not self._may_have_closed(last):
             yield Episode(name, attempts("observer answered"), last, last, None, unwatched=demoted)
+
+    def throughout(self) -> Iterator[Episode]:
+        """Yield an episode if the server never responded to a traced leader, where no filter hides a direction.
+
+        The server may serve its clients all along, and a leader whose socket is full sends no second request.
+        """
+        evidence, name, leadership = self._evidence, self._name, self._facts.current_leader
+        if leadership is None or not evidence.is_traced(leadership.leader) or self._raft.first_from(0):
+            return
+        first = evidence.raft_from(leadership.leader, name).first_from(leadership.first.time_ns)
+        if first is None or not self._response_would_show(leadership.leader) or self._sends_unread(leadership.leader):
+            return
+        until = self._connected_until(leadership.leader) or first
+        is_watched = self._end.time_ns - until.time_ns <= self._timing.reconnect_ns
+        episode = Episode(
+            name, attempts("raft unanswered"), first, first, None, unwatched=None if is_watched else until
+        )
+        if self._is_overdue(leadership.leader, until) and not self.may_respond(episode):
+            yield episode
+
+    def _sends_unread(self, leader: ServerName) -> bool:
+        """Whether the server sends one-way traffic, which may be responses that the trace could not match."""
+        held = (connection for route in self._evidence.routes(leader, self._name) for connection in route.open)
+        unanswered = ((found.sent.timeline().first_from(found.served.last_ns), found.sent.last_ns) for found in held)
+        return any(first and last_ns - first.time_ns >= self._timing.hung_ns for first, last_ns in unanswered)
+
+    def _connected_until(self, leader: ServerName) -> Place | None:
+        """Return the end of the leader's last connection to the server; that of the capture if one is open."""
+        groups = [link.connections for link in self._evidence.links(leader) if link[:2] == (leader, self._name)]
+        if any(connection.end is None and not connection.is_over for group in groups for connection in group.open):
+            return self._end
+        return max((end.place for group in groups for end in group.ended(self._end.time_ns)), default=None)
+
+    def _is_overdue(self, leader: ServerName, until: Place) -> bool:
+        """Whether a request was complete, or had stalled, long before `until`. A snapshot may take longer."""
+        facts, due_ns = self._facts, until.time_ns - max(thresholds.LOSSY_STALL_NS, self._timing.hung_ns)
+        if any(snapshot.follower == self._name for snapshot in facts.snapshots):
+            return False
+        requests = (pair.place for pair in facts.replication if (pair.leader, pair.follower) == (leader, self._name))
+        has_stalled = self._evidence.raft_from(leader, self._name).first_from(due_ns) is None
+        return has_stalled or any(place.time_ns <= due_ns for place in requests)
 
     def with_full_window(self) -> Iterator[Episode]:
         """Yield an episode if the server's TCP window is zero because it stopped reading before the capture began."""
