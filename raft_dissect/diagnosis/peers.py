@@ -71,7 +71,9 @@ def _lost_at(facts: ClusterFacts, moment: Place) -> _Lost | None:
     vacant = tuple(sorted(item for item in sought.items() if item[0] not in missing))[:USUAL_VOTERS]
     ends = _behind_blocked_links(facts, moment) if facts.vantage is not None or vacant else ()
     blocked = tuple(dict.fromkeys(name for name in ends if name not in missing))
-    is_in_doubt = not facts.confirmed or any(absence.evidence == "isolated" for absence in missing.values())
+    misaddressed = {found.server for found in facts.rebindings if found.is_proven}  # each has a finding of its own
+    unexplained = (absence for name, absence in missing.items() if name not in misaddressed)
+    is_in_doubt = any(not facts.confirmed or absence.evidence == "isolated" for absence in unexplained)
     silent = (
         tuple(name for name in _silent_voters(facts) if name not in (*missing, *blocked, *own))
         if moment == _NOW
@@ -79,7 +81,7 @@ def _lost_at(facts: ClusterFacts, moment: Place) -> _Lost | None:
     )
     lost = _Lost(list(missing.values()), blocked, vacant, silent)
     is_several = len(missing) + bool(blocked) + len(vacant) + bool(silent) > 1
-    return lost if is_several or (missing and is_in_doubt) else None
+    return lost if is_several or is_in_doubt else None
 
 
 def _silent_voters(facts: ClusterFacts) -> list[ServerName]:
