@@ -6,7 +6,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
-from raft_dissect.cluster.thresholds import JUST_NOW_NS, STABLE_NS, STARTING_NS
+from raft_dissect.cluster.thresholds import JUST_NOW_NS, RETRY_NS, STABLE_NS, STARTING_NS, TOGETHER_NS
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -52,10 +52,19 @@ def health(facts: ClusterFacts, least: int = USUAL_VOTERS) -> Health:
     )
     nobody = nobody or bool(facts.leader_unknown and is_complete and members.lacking)
     absent = {absence.server for absence in members.missing}
-    recently = Place(end.time_ns - facts.timing.campaign_ns, 0)
+    recently = _active_since(facts, end)
     unseen = (name for name in members.voters if name not in absent and not _is_active(facts, name, recently))
     members = members._replace(unseen=tuple(unseen), sees_leader=nobody)
     return Health("no_leader" if nobody else "unknown", None, members)
+
+
+def _active_since(facts: ClusterFacts, end: Place) -> Place:
+    """Return the time since which activity shows that a server is up, while no leader is visible.
+
+    With slow timers, vote requests are a minute apart. A server that fell silent with the leader may have failed too.
+    """
+    led_ns = max((leader.last.time_ns + TOGETHER_NS for leader in facts.leaders), default=0)
+    return Place(max(end.time_ns - facts.timing.campaign_ns, min(led_ns, end.time_ns - RETRY_NS)), 0)
 
 
 def _is_active(facts: ClusterFacts, name: ServerName, since: Place) -> bool:
