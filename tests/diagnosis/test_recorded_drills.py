@@ -3,6 +3,7 @@
 import pytest
 
 from tests.drills.judging import judge_view
+from tests.drills.stored import diagnosed
 from tests.drills.truth import Truth
 from tests.support.paths import TEST_DATA
 
@@ -15,3 +16,19 @@ def test_report_health_and_events_agree_with_the_injected_fault(name):
     folder, view = VIEWS[name]
     _, failure = judge_view(folder, TRUTHS[folder], view)
     assert failure == ""
+
+
+@pytest.mark.parametrize("view", ["at1.wire.late", "at2.wire.late"])
+def test_the_search_for_a_killed_sole_voter_confirms_the_member_list(view):
+    assert diagnosed(28243, view).health["state"] == "no_leader"
+
+
+def test_a_quorum_that_was_lost_for_less_than_a_slow_election_timeout_is_reported():
+    """A firewall dropped the responses to the leader for 16 s. The election timeout is 30 s."""
+    assert "no_quorum" in [finding["kind"] for finding in diagnosed(26045, "at3.process.whole").alarms]
+
+
+def test_a_member_has_no_address_conflict_with_itself():
+    """10.77.0.1 has moved to another host. The member's host keeps its second address, 10.77.0.101."""
+    (conflict,) = diagnosed(25002, "at1.wire.whole").alarms
+    assert "10.77.0.101" not in conflict["text"]

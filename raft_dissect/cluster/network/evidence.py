@@ -143,8 +143,8 @@ class Evidence:
 
         Its peers are then probably multi-homed too, and may respond from addresses that cannot be attributed to them.
         """
-        is_multi_homed = any(len(event.hosts) > 1 for _, event in self.lifecycle)
-        requests = (sent for _, _, sent in self.requests_from_undialled()) if is_multi_homed else ()
+        own = {host for _, event in self.lifecycle if len(event.hosts) > 1 for host in event.hosts}
+        requests = (sent for host, _, sent in self.requests_from_undialled() if host not in own) if own else ()
         return reduce(or_, requests, self._of_hosts(()))
 
     def process(self, name: ServerName) -> LifeSigns:

@@ -155,8 +155,10 @@ def _is_long_enough(absence: Absence, facts: ClusterFacts, end: Place) -> bool:
     )
     if is_hang_of_replaced_leader(absence, facts):
         least_ns = facts.timing.following_ns  # with a short election timeout, a short stall costs the leadership
-    is_certain = absence.evidence == "exited"
-    return is_certain or (absence.ended or end).time_ns - absence.begun.time_ns >= least_ns
+    length_ns = (absence.ended or end).time_ns - absence.begun.time_ns
+    if thresholds.RETRY_NS <= length_ns < least_ns:  # slow timers delay the requests, but not the responses
+        return any((silence.follower, silence.place) == (absence.server, absence.place) for silence in facts.silences)
+    return absence.evidence == "exited" or length_ns >= least_ns
 
 
 def is_hang_of_replaced_leader(absence: Absence, facts: ClusterFacts) -> bool:
@@ -277,9 +279,12 @@ def _has_working_link(episode: Episode, outages: Sequence[Outage], evidence: Evi
 
 
 def _merged(found: Iterable[Absence]) -> list[Absence]:
-    """Merge absences that overlap, or between which the server did nothing but request votes."""
+    """Merge absences that overlap, or between which the server did nothing but request votes.
+
+    Of those with the same start, the most specific one counts, so that further evidence makes no verdict vaguer.
+    """
     merged: list[Absence] = []
-    for absence in sorted(found, key=lambda absence: absence.begun):
+    for absence in sorted(found, key=lambda absence: (absence.begun, len(absence.causes))):
         last = merged[-1] if merged else None
         if last is None or absence.begun.time_ns > _until_ns(last) + thresholds.TOGETHER_NS:
             merged.append(absence)

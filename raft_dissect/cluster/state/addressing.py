@@ -189,7 +189,7 @@ class _Address:
         hosts |= {host for listed in evidence.member_lists for member in listed.members for host in hosts_of(member)}
         return {
             host: claim.mac
-            for host in sorted(hosts - {self._host})
+            for host in sorted(hosts - {*evidence.hosts(self._name)})
             if _subnet(host) == _subnet(self._host)
             for claim in _best_claims(host, evidence)[-1:]
         }

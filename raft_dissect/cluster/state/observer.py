@@ -178,7 +178,7 @@ class Observers:
         is_decided = cause is not None or "observer_at_fault" not in remaining or episode.evidence == "isolated"
         if is_decided and not self._rebound:
             return episode
-        rebound = (found for found in self._rebound if episode.overlaps(found.first, found.last))
+        rebound = [found for found in self._rebound if episode.overlaps(found.first, found.last)]
         misaddressed = {server for found in rebound for server in found.servers}
         if name in misaddressed and episode.evidence != "isolated":
             return episode.observing("address rebound", "observer answered")
@@ -188,7 +188,10 @@ class Observers:
         observers = {sender for sender in senders if evidence.raft_from(sender, name).within(*period)}
         observers |= {outage.sender for outage in failing}
         if misaddressed and misaddressed >= (observers or senders):
-            return episode._replace(attempts=episode.attempts - {"observer answered"} | {"observer rebound"})
+            # System calls show no MAC addresses, so their doubt gets no finding, and the lost contact must stay.
+            doubted = episode._replace(attempts=episode.attempts - {"observer answered"})
+            is_provable = evidence.sees_tcp or any(found.is_proven for found in rebound)
+            return doubted.observing("observer rebound") if is_provable else doubted
         if is_decided:
             return episode
         return self._tested(episode, observers, failing) if observers else episode.observing("observer answered")
