@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.absences import is_hang_of_replaced_leader
+from raft_dissect.cluster.state.health import follows, health
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.util.units import SECOND_NS
 
@@ -59,6 +60,16 @@ def finding_ns(finding: Finding, facts: ClusterFacts) -> int:
     if finding.kind == "partition" and not _blocks_new_connections(finding, facts):
         return facts.timing.reconnect_ns  # until then, a firewall that has lost its state looks the same
     return least_ns
+
+
+def shows_recovery(finding: Finding, facts: ClusterFacts) -> bool:
+    """Whether a finding that the diagnosis no longer has is over. Lost servers must be seen to work with a leader."""
+    if KINDS[finding.kind].subject not in ("absence", "link", "peers"):
+        return True
+    found = health(facts)
+    if found.leader is None:
+        return False
+    return found.state == "healthy" or all(follows(facts, name, found.leader) for name in finding.servers)
 
 
 def _gone_ns(name: ServerName, facts: ClusterFacts) -> int:

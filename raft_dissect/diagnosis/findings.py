@@ -128,6 +128,8 @@ class Finding(NamedTuple):
     """The evidence, as a clause; empty if the summary includes it."""
     action: str = ""
     """The first thing to do, as a clause."""
+    may_continue: bool = False
+    """Whether `ended` is only the latest evidence: the fault keeps recurring, or the capture would not show its end."""
 
     @classmethod
     def of(

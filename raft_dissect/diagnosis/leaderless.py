@@ -140,6 +140,7 @@ def _merged(facts: ClusterFacts, times: Sequence[Leaderless]) -> Finding:
         _LEADER_ENDS[cause] + (f" ({counted(number, 'time')})" if len(causes) > 1 else "") for cause, number in causes
     )
     candidates = (election.candidate for election in between(facts.elections, first, last))
+    interval = seconds_between(first, last) / (len(times) - 1)
     is_large = sum(seconds) >= _LARGE_SHARE * seconds_between(first, last)
     return Finding.of(
         "problem" if is_large or max(seconds) >= _LONG_SECONDS else "warning",
@@ -153,7 +154,7 @@ def _merged(facts: ClusterFacts, times: Sequence[Leaderless]) -> Finding:
         (*(leadership.leader for leadership in facts.leaders), *candidates),
         (period.first for period in times),
         ended=None if times[-1].ended_by == "capture_end" else last,
-    )
+    )._replace(may_continue=seconds_between(last, facts.end or last) <= 2 * interval)
 
 
 def lost_quorums(facts: ClusterFacts) -> Iterator[Finding]:

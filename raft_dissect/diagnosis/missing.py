@@ -121,7 +121,7 @@ def _unwatched(facts: ClusterFacts, absence: Absence, last: Place) -> Finding:
         servers=(absence.server,),
         evidence=(absence.place, last),
         ended=last,
-    )
+    )._replace(may_continue=True)
 
 
 def _observers(facts: ClusterFacts, name: ServerName) -> tuple[ServerName, ...]:

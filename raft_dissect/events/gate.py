@@ -140,10 +140,12 @@ class Gate:
         if since is None and members.lacking and members.all_vote and members.shows_all and is_leaderless:
             self._quorum_lost = max(absence.place for absence in members.missing)
             yield ClusterEvent("quorum_lost", self._quorum_lost, count, cluster)
-        elif since is not None and not members.lacking and (facts.current_leader or not _is_any_unwatched(facts)):
-            self._quorum_lost = None
-            returns = (end for (kind, _), end in self._closed.items() if kind == _MISSING and end > since)
-            yield ClusterEvent("quorum_back", max(returns, default=now), count, cluster)
+        elif since is not None and not members.lacking:
+            returns = [end for (kind, _), end in self._closed.items() if kind == _MISSING and end > since]
+            # A voter also stops counting as missing if its fault gets another explanation.
+            if facts.current_leader or (returns and not _is_any_unwatched(facts)):
+                self._quorum_lost = None
+                yield ClusterEvent("quorum_back", max(returns, default=now), count, cluster)
 
     def findings(
         self, facts: ClusterFacts, evidence: Evidence, cluster: int, *, is_last: bool, is_review: bool = False
@@ -223,7 +225,8 @@ class Gate:
         if successor is None and (not is_certain or any(_may_replace(finding, emitted, facts) for finding in held)):
             return
         ended = Place(self._held.pop(key), 0)
-        event = self._end(key, emitted._replace(ended=ended), ended)
+        may_continue = successor is not None or not confirmation.shows_recovery(emitted, facts)
+        event = self._end(key, emitted._replace(ended=ended, may_continue=may_continue), ended)
         if successor is not None:
             yield event._replace(superseded_by=successor.kind)
         elif KINDS[emitted.kind].tracks_end:  # any other finding has only left the history

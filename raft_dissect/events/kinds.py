@@ -252,7 +252,7 @@ KINDS: dict[str, Kind] = {
         "problem",
     ),
     "finding_ended": Kind(
-        "a warning or problem was resolved, or was replaced by a finding of the kind `superseded_by`",
+        "a warning or problem was resolved, unless `may_continue` is true; `superseded_by` names its replacement",
         "resolved: {text}",
         "good",
     ),
@@ -265,6 +265,7 @@ KINDS: dict[str, Kind] = {
 }
 """The event kinds that the `events` and `live` commands emit, in the order in which the manual lists them."""
 SUPERSEDED = Kind("a `finding_ended` with `superseded_by`", "superseded: {text}", "note")
+LAST_SEEN = Kind("a `finding_ended` whose fault may continue", "last seen: {text}", "note")
 BEGINNINGS = {
     "election_ended": "election_begun",
     "follower_returned": "follower_silent",
@@ -339,7 +340,12 @@ class ClusterEvent(NamedTuple):
     cluster: int = 0
     """The zero-based index of the cluster, in order of appearance."""
     superseded_by: str | None = None
-    """For `finding_ended`: the kind of the finding that explains the fault better. None if the fault is over."""
+    """For `finding_ended`: the kind of the finding that explains the fault better, if there is one."""
+
+    @property
+    def may_continue(self) -> bool:
+        """Whether this is a `finding_ended` without evidence that the fault is over."""
+        return self.kind == "finding_ended" and getattr(self.fact, "may_continue", False)
 
     def __repr__(self) -> str:
         return brief(self, "kind", "cluster", frame=self.place.frame, fact=self.fact)

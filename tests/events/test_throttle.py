@@ -148,5 +148,6 @@ def test_under_churn_the_summaries_leave_no_gap_and_count_at_most_ten_minutes(tm
     records = run("events", "--json", str(path)).records
     counts = re.findall(r"No leader (\d+) times", " ".join(record.get("text") or "" for record in records))
     assert int(counts[-1]) in (99, 100, 101)
+    assert [record for record in records if record.get("kind") == "no_leader"][-1]["may_continue"]
     times = [record["time_ns"] for record in records if record.get("kind") == "no_leader"]
     assert max(begun - ended for ended, begun in zip(times[1:-1:2], times[2::2], strict=True)) <= 12 * SECOND

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.facts import ServerFact
 from raft_dissect.diagnosis import Finding
 from raft_dissect.events.folding import Folding, Repetitions
-from raft_dissect.events.kinds import KINDS, SUPERSEDED
+from raft_dissect.events.kinds import KINDS, LAST_SEEN, SUPERSEDED
 from raft_dissect.report.events.sentences import Sentences
 from raft_dissect.report.names import ServerNames, addresses_of
 from raft_dissect.report.text.page import Page
@@ -35,7 +35,9 @@ def severity(event: ClusterEvent) -> str:
 
 
 def _kind(event: ClusterEvent) -> Kind:
-    return KINDS[event.kind] if event.superseded_by is None else SUPERSEDED
+    if event.superseded_by is not None:
+        return SUPERSEDED
+    return LAST_SEEN if event.may_continue else KINDS[event.kind]
 
 
 class EventText:

@@ -1,0 +1,45 @@
+"""On real clusters whose fault lasted until the end of the capture, no command says that it is over, or drops it."""
+
+import pytest
+
+from tests.drills.stored import diagnosed
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+
+def kinds(output, event):
+    return [record.get("kind") for record in output.events if record["event"] == event]
+
+
+def test_an_exit_whose_restart_would_not_show_is_not_resolved():
+    printed = run("events", str(TEST_DATA / "reported" / "sole-member-exit.pcapng.xz")).out
+    assert "last seen: Server 10.77.0.1 was down" in printed
+    assert "resolved:" not in printed
+
+
+def test_a_finding_that_only_loses_its_evidence_may_continue():
+    """The capturing member has lost its address, so its peers' silence stops counting against them."""
+    events = diagnosed(25010, "at4.process+wire.late").events
+    assert [event["may_continue"] for event in events if event["event"] == "finding_ended"] == [True]
+
+
+def test_a_hung_leader_stays_hung_after_its_successor_has_resolved_the_outage():
+    output = diagnosed("0126", "at2.wire.whole")
+    assert sorted(kinds(output, "finding_begun")) == ["no_leader", "silent_follower"]
+    ended = [(event["kind"], event["may_continue"]) for event in output.events if event["event"] == "finding_ended"]
+    assert ended == [("no_leader", False)]
+
+
+def test_a_follower_does_not_recover_because_its_leader_reconnects():
+    output = diagnosed(27155, "at2.process.late")
+    assert (kinds(output, "finding_begun"), kinds(output, "finding_ended")) == (["server_unresponsive"], [])
+
+
+def test_a_quorum_is_not_restored_by_recognizing_a_partition():
+    events = [record["event"] for record in diagnosed(27133, "at1.wire.late").events]
+    assert [event for event in events if event.startswith("quorum")] == ["quorum_lost"]
+
+
+@pytest.mark.parametrize(("seed", "view"), [(25010, "at4.process.whole"), (26131, "at2.process.late")])
+def test_a_traced_member_that_lost_its_address_keeps_reporting_the_lost_contact(seed, view):
+    assert [(found["kind"], found["ended"]) for found in diagnosed(seed, view).alarms] == [("peers_down", None)]
