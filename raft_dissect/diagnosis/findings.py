@@ -95,6 +95,7 @@ class Effect(NamedTuple):
     summary: str = ""
     detail: str = ""
     action: str = ""
+    may_continue: bool = False
 
     def __repr__(self) -> str:
         return brief(self, "severity", "kind", "summary")

@@ -71,7 +71,10 @@ def _lost_at(facts: ClusterFacts, moment: Place) -> _Lost | None:
     vacant = tuple(sorted(item for item in sought.items() if item[0] not in missing))[:USUAL_VOTERS]
     ends = _behind_blocked_links(facts, moment) if facts.vantage is not None or vacant else ()
     blocked = tuple(dict.fromkeys(name for name in ends if name not in missing))
-    misaddressed = {found.server for found in facts.rebindings if found.is_proven}  # each has a finding of its own
+    proven = (found for found in facts.rebindings if found.is_proven)  # each has a finding of its own
+    misaddressed = {
+        found.server for found in proven if found.first <= moment <= (found.last if found.is_over else _NOW)
+    }
     unexplained = (absence for name, absence in missing.items() if name not in misaddressed)
     is_in_doubt = any(not facts.confirmed or absence.evidence == "isolated" for absence in unexplained)
     silent = (

@@ -33,7 +33,7 @@ from raft_dissect.cluster.facts import (
 from raft_dissect.cluster.facts.hosts import ListedServer
 from raft_dissect.diagnosis import Finding
 from raft_dissect.diagnosis import diagnose as diagnose_all
-from raft_dissect.diagnosis.causes import nest_effects
+from raft_dissect.diagnosis.causes import flattened, nest_effects
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.util.percentiles import Spread
 from raft_dissect.values import CaptureProblem, Member, Place
@@ -95,6 +95,20 @@ def test_a_server_that_dials_an_old_address_is_reported_with_both_addresses(
     assert (finding.kind, finding.severity) == ("server_moved", "warning")
     assert "Server 2 is now at 10.0.0.2:9002, but server 3 still connects to 10.0.0.2:9001" in finding.text
     assert finding.advice.startswith(advice)
+
+
+@pytest.mark.parametrize("is_over", [False, True])
+def test_only_an_ongoing_address_fault_explains_a_lost_peer(is_over: bool) -> None:
+    conflict = Rebinding(2, "10.0.0.2", "new_mac", at(10), at(20), is_proven=True, is_over=is_over)
+    absence = Absence(2, "unresponsive", at(50), at(50), None, None, "isolated")
+    facts = NOTHING._replace(servers=SEEN, rebindings=(conflict,), absences=(absence,), vantage=1, end=at(100))
+    assert len(list(KINDS["peers_down"].detector(facts))) == is_over
+
+
+def test_a_fault_may_continue_although_another_finding_explains_it() -> None:
+    cause = Finding("problem", "no_leader", "", "", (2,), (at(10),), ended=at(20))
+    _, effect = flattened(nest_effects([cause, cause._replace(kind="server_down", may_continue=True)]))
+    assert (effect.caused_by, effect.may_continue) == (0, True)
 
 
 def kinds(facts: ClusterFacts) -> list[str]:
