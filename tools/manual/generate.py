@@ -375,7 +375,7 @@ def figures() -> str:
         f"{encrypted[5]} of clear text.\n"
         f"- `live` keeps up with {row('compiled | small')[0].removesuffix('/s')} small messages per second.\n"
         f"- With faults injected into real clusters, the cause was named in {named} of the {evident} captures that\n"
-        f"  contained evidence of it. Of all {views} captures, {false} produced a false statement.\n"
+        f"  contained evidence of it. An automatic check found false statements in {false} of all {views}.\n"
         f"- In a blind trial on incidents from public reports, `health --probe` named the cause or the faulty server\n"
         f"  in {solved}. On {false_views.replace('/', ' of ')} members, it made a false statement.\n"
     )
