@@ -16,13 +16,13 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, NamedTuple
 
 import readers
-from measure import Capture, make, measure
+from measure import Capture, make, side_by_side
 from run import machine, write
 from tables import table
 
 if TYPE_CHECKING:
     from measure import Measure
-    from readers import Ours
+    from readers import Ours, Reader
 
 TSHARK, REPORT = "tshark", "report"
 _PATIENCE = 300
@@ -58,7 +58,7 @@ GOALS = (
 
 
 class _Bench:
-    """Makes each capture once, and runs the commands of a goal in turn with what they are compared to."""
+    """Makes each capture once, and runs the commands of a goal side by side with what they are compared to."""
 
     def __init__(self, form: Ours, directory: Path, rounds: int) -> None:
         self._form, self._rounds = form, rounds
@@ -69,21 +69,18 @@ class _Bench:
         rows = []
         for command in goal.commands:
             compared = (goal.versus, goal.capture) if goal.versus in (REPORT, TSHARK) else (command, goal.versus)
-            runs = [
-                (self._run(command, goal.capture, goal.scale), self._run(*compared, goal.scale))
-                for _ in range(self._rounds)
-            ]
-            ours, other = (min(side, key=lambda run: run.cpu) for side in zip(*runs, strict=True))
+            pair = self._job(command, goal.capture, goal.scale), self._job(*compared, goal.scale)
+            rounds = [side_by_side(pair, _PATIENCE) for _ in range(self._rounds)]
+            ours, other = sorted(rounds, key=lambda runs: runs[0].cpu / runs[1].cpu)[len(rounds) // 2]
             packets = f"{self._capture(goal.capture, goal.scale).packets:,}"
             measured = f"{ours.cpu:.2f}", f"{ours.peak / 1e6:.0f}", f"{goal.versus}: {other.cpu:.2f}"
             rows.append((goal.capture, packets, f"`{command}`", *measured, *_verdict(goal, ours, other)))
             print(*rows[-1], sep=" | ", file=sys.stderr)  # a run takes many minutes, and may be interrupted
         return rows
 
-    def _run(self, command: str, name: str, scale: float) -> Measure:
+    def _job(self, command: str, name: str, scale: float) -> tuple[Reader, Capture]:
         reader = readers.baseline() if command == TSHARK else readers.our_command(self._form, command)
-        (measured,) = measure([reader], self._capture(name, scale), 1, _PATIENCE).values()
-        return measured
+        return reader, self._capture(name, scale)
 
 
 def _capture(name: str, scale: float, directory: Path) -> Capture:
@@ -101,7 +98,7 @@ def _verdict(goal: Goal, ours: Measure, other: Measure) -> tuple[str, str]:
     """The ratio, and the goal with whether it is met."""
     is_speedup = goal.versus == TSHARK
     ratio = other.cpu / ours.cpu if is_speedup else ours.cpu / other.cpu
-    shown = f"{ratio:.1f} x {'as fast' if is_speedup else 'the time'}" if ours.finished else "stopped"
+    shown = f"{ratio:.2f} x {'as fast' if is_speedup else 'the time'}" if ours.finished else "stopped"
     if goal.ratio is None:
         return shown, "-"
     is_met = ours.finished and (ratio >= goal.ratio if is_speedup else ratio <= goal.ratio)
@@ -113,7 +110,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("captures", nargs="*", metavar="CAPTURE", help="only the goals of these captures")
     parser.add_argument("--ours", default="", metavar="LABEL=PYTHON", help="an installation (default: this checkout)")
-    parser.add_argument("--rounds", type=int, default=3, help="the fastest round counts (default: 3)")
+    parser.add_argument("--rounds", type=int, default=3, help="the median ratio counts (default: 3)")
     parser.add_argument("--max-scale", type=float, default=30, help="skip larger captures; 90 is a month (default: 30)")
     parser.add_argument("--directory", type=Path, help="keep the captures here, and reuse them in later runs")
     parser.add_argument("--write-docs", action="store_true", help="write the table into the manual")

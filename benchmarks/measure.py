@@ -8,6 +8,7 @@ import resource
 import signal
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, NamedTuple
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from readers import HERE, environment, name_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from readers import Reader
 
@@ -77,6 +78,15 @@ def measure(readers: Iterable[Reader], capture: Capture, rounds: int, patience: 
             took = _run(reader, capture.path, patience)
             best[name] = min(took, best.get(name, took), key=lambda run: run.cpu)
     return best
+
+
+def side_by_side(runs: Sequence[tuple[Reader, Capture]], patience: int) -> list[Measure]:
+    """Run readers at the same time on one core, so that changes in the machine's speed affect all of them alike."""
+    core = {max(os.sched_getaffinity(0))}
+    # Affinity belongs to a thread, and the processes that it starts inherit it.
+    with ThreadPoolExecutor(len(runs), initializer=os.sched_setaffinity, initargs=(0, core)) as pool:
+        started = [pool.submit(_run, reader, capture.path, patience) for reader, capture in runs]
+        return [run.result() for run in started]
 
 
 def _run(reader: Reader, path: Path, patience: int) -> Measure:
