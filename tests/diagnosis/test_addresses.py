@@ -110,9 +110,9 @@ def test_a_host_that_still_sends_from_a_removed_ipv6_address_has_no_firewall():
 
 def test_a_candidate_whose_connections_are_all_reset_between_two_rounds_is_not_called_down():
     """A clone has the address of LXD member 10.77.0.5, and resets its connections 3 s after a vote request."""
-    found = findings(TEST_DATA / "reported" / "cloned-address.inside.pcapng.xz")
-    assert "server_down" not in found
-    assert "does not respond at its address" in found["server_unresponsive"]["text"]
+    capture = TEST_DATA / "reported" / "cloned-address.inside.pcapng.xz"
+    assert "server_down" not in findings(capture)
+    assert "does not respond at its address" in run("health", str(capture)).out
 
 
 def test_a_server_whose_source_address_changed_as_the_old_one_failed_has_moved():

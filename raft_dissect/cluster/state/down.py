@@ -206,9 +206,7 @@ class _Server:
             if refusal is None:
                 continue
             begun = self._last_disconnection(gap, refusal) or self._exits.get(gap)
-            if begun is not None or sum(failure.times for failure in inside) >= thresholds.MIN_REFUSALS - (
-                not gap.until
-            ):
+            if begun is not None or _are_persistent(inside, gap):
                 ended = self._back(gap, inside)
                 is_own = (begun is not None and self._may_be_exit(begun)) or (
                     any(map(self._is_own_port, inside)) and not self._keeps_sending(refusal, ended)
@@ -478,6 +476,13 @@ class _Server:
             or any(map(is_loopback, evidence.hosts(self._name)))
             or evidence.at_port(self._name, "brief").first_from(recently_ns) is not None
         )
+
+
+def _are_persistent(refusals: Sequence[Unreached], gap: SilentPeriod) -> bool:
+    """Whether refusals are more than those of servers that start one after another, which soon end."""
+    span_ns = max(failure.last for failure in refusals).time_ns - refusals[0].place.time_ns
+    is_lasting = gap.until is None or span_ns >= thresholds.BLOCKED_NS
+    return sum(failure.times for failure in refusals) >= thresholds.MIN_REFUSALS - is_lasting
 
 
 def _by_gap(

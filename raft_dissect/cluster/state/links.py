@@ -324,6 +324,9 @@ def _has_other_losses(outage: Outage, others: Iterable[Outage], evidence: Eviden
 def _raft_flows(outage: Outage, evidence: Evidence) -> bool:
     """Whether Raft traffic was delivered throughout, so that only other connections failed."""
     flows, first_ns = _proof_of_delivery(outage.sender, outage.receiver, evidence), outage.first.time_ns
+    response = evidence.raft_from(outage.receiver, outage.sender).first_from(first_ns)
+    if outage.ended and response and response >= outage.ended:
+        return False  # a stream that was first seen in a retransmission counts as active until it resumes
     until_ns = min(
         outage.last.time_ns + _SUSTAINED_NS, evidence.end.time_ns - max(_SUSTAINED_NS, evidence.timing.pause_ns)
     )
