@@ -72,6 +72,16 @@ def shows_recovery(finding: Finding, facts: ClusterFacts) -> bool:
     return found.state == "healthy" or all(follows(facts, name, found.leader) for name in finding.servers)
 
 
+def shows_return(name: ServerName, facts: ClusterFacts) -> bool:
+    """Whether a missing server's packets mean that it is back. One that cannot be reached still requests votes."""
+    if any(found.is_proven and not found.is_over for found in facts.rebindings if name in found.servers):
+        return False
+    if not any(fault.stops_raft and not fault.ended for fault in facts.link_faults if name in fault[:2]):
+        return True
+    leader = facts.current_leader
+    return leader is not None and follows(facts, name, leader)  # it does not need the blocked link
+
+
 def _gone_ns(name: ServerName, facts: ClusterFacts) -> int:
     """Return how long a running host can look unreachable: until it requests votes, or else until its next keep-alive.
 

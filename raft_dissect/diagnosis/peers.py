@@ -197,7 +197,16 @@ def _lost_peers(facts: ClusterFacts, lost: _Lost, summary: str, ended: Place | N
         advice = Advice(f"check {_own_side(observers)} first, then {servers(names)}")
     description = Description(summary, lost.text(is_ongoing=not ended), context)
     places = sorted(absence.place for absence in missing)
-    return Finding.of("warning", "peers_down", description, advice, (*observers, *names), places, ended)
+    finding = Finding.of("warning", "peers_down", description, advice, (*observers, *names), places, ended)
+    return finding._replace(may_continue=ended is not None and _may_last(facts, names, ended))
+
+
+def _may_last(facts: ClusterFacts, names: Sequence[ServerName], ended: Place) -> bool:
+    """Whether neither a leader nor a successful attempt shows recovery. A packet from a peer proves no link to it."""
+    attempts = (lost for lost in facts.unreached if lost.receiver in names)
+    latest = max(attempts, key=lambda lost: lost.last, default=None)
+    is_led = any(leadership.last > ended for leadership in facts.leaders)
+    return not is_led and (latest is None or not (latest.ended or latest.back))
 
 
 def _own_side(observers: Sequence[ServerName]) -> str:

@@ -114,7 +114,7 @@ class Gate:
         name = _member(emitted.server, facts)
         seen = facts.last_seen(name)
         is_missing = not all(_is_over(found, facts, horizon) for found in facts.absences if found.server == name)
-        is_missing |= any(found.is_proven and not found.is_over for found in facts.rebindings if name in found.servers)
+        is_missing = is_missing or not confirmation.shows_return(name, facts)
         ended = None if is_missing or seen is None or seen <= emitted.place else emitted.ended or seen
         emitted = self._absences[key] = emitted._replace(server=name, ended=ended)
         if ended is not None and _is_over(emitted, facts, horizon):
@@ -282,7 +282,7 @@ def _is_confirmed(absence: Absence, facts: ClusterFacts, horizon: Horizon) -> bo
 
 def _is_over(absence: Absence, facts: ClusterFacts, horizon: Horizon) -> bool:
     """Whether the outage has ended for certain. An absence that follows at once is part of the same outage."""
-    if absence.ended is None:
+    if absence.ended is None or not confirmation.shows_return(absence.server, facts):
         return False
     certain_ns = absence.ended.time_ns + confirmation.return_ns(absence, facts)
     later = (other for other in facts.absences if other.server == absence.server and other.begun > absence.begun)

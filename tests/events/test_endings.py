@@ -18,9 +18,32 @@ def test_an_exit_whose_restart_would_not_show_is_not_resolved():
 
 
 def test_a_finding_that_only_loses_its_evidence_may_continue():
-    """The capturing member has lost its address, so its peers' silence stops counting against them."""
-    events = diagnosed(25010, "at4.process+wire.late").events
+    """The capturing follower stops trying an address that another host has taken."""
+    events = diagnosed(25024, "at1.wire.whole").events
     assert [event["may_continue"] for event in events if event["event"] == "finding_ended"] == [True]
+
+
+def test_a_member_that_may_have_lost_its_address_keeps_reporting_the_lost_contact():
+    output = diagnosed(25010, "at4.process+wire.late")
+    assert [finding["kind"] for finding in output.alarms if not finding["ended"]] == ["peers_down"]
+
+
+@pytest.mark.parametrize(
+    ("seed", "view"), [(26160, "at3.wire.arrival9"), (29150, "at3.wire.late")], ids=["address", "partition"]
+)
+def test_a_server_that_sends_but_cannot_be_reached_is_not_back(seed, view):
+    output = diagnosed(seed, view)
+    assert kinds(output, "server_missing")
+    assert kinds(output, "server_back") == []
+
+
+def test_a_packet_from_behind_a_partition_does_not_resolve_the_lost_contact():
+    events = diagnosed(26050, "at1.wire.late").events
+    assert [event["may_continue"] for event in events if event["event"] == "finding_ended"] == [True]
+
+
+def test_slow_timers_do_not_make_a_follower_healthy_that_acknowledges_nothing():
+    assert diagnosed(27155, "at2.wire.arrival9").health["state"] == "unknown"
 
 
 def test_a_hung_leader_stays_hung_after_its_successor_has_resolved_the_outage():

@@ -6,7 +6,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
-from raft_dissect.cluster.thresholds import JUST_NOW_NS, RETRY_NS, STABLE_NS, STARTING_NS, TOGETHER_NS
+from raft_dissect.cluster.thresholds import GONE_NS, JUST_NOW_NS, RETRY_NS, STABLE_NS, STARTING_NS, TOGETHER_NS
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -110,8 +110,19 @@ def follows(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
         return False
     if any(move.successor == name and move.is_proven and not move.is_over for move in facts.rebindings):
         return False  # no heartbeat reaches it, and in TLS its first request can look like a response
+    if _is_retransmitted_to(facts, name, leader, seen):
+        return False  # with slow timers, TCP shows this long before a response is overdue
     asked = next((election for election in reversed(facts.elections) if election.candidate == name), None)
     return asked is None or asked.place <= leader.first or seen.time_ns - asked.place.time_ns > JUST_NOW_NS
+
+
+def _is_retransmitted_to(facts: ClusterFacts, name: ServerName, leader: Leadership, seen: Place) -> bool:
+    """Whether the leader's segments to a server have been failing since its last message, which was at `seen`."""
+    return any(
+        lost.last.time_ns - lost.place.time_ns >= GONE_NS and lost.place >= seen and not lost.ended
+        for lost in facts.unreached
+        if (lost.sender, lost.receiver, lost.kind) == (leader.leader, name, "unacknowledged")
+    )
 
 
 def is_unstable(facts: ClusterFacts, name: ServerName) -> bool:

@@ -188,10 +188,9 @@ class Observers:
         observers = {sender for sender in senders if evidence.raft_from(sender, name).within(*period)}
         observers |= {outage.sender for outage in failing}
         if misaddressed and misaddressed >= (observers or senders):
-            # System calls show no MAC addresses, so their doubt gets no finding, and the lost contact must stay.
+            # An unproven doubt gets no finding, so the lost contact must stay.
             doubted = episode._replace(attempts=episode.attempts - {"observer answered"})
-            is_provable = evidence.sees_tcp or any(found.is_proven for found in rebound)
-            return doubted.observing("observer rebound") if is_provable else doubted
+            return doubted.observing("observer rebound") if any(found.is_proven for found in rebound) else doubted
         if is_decided:
             return episode
         return self._tested(episode, observers, failing) if observers else episode.observing("observer answered")
