@@ -238,6 +238,8 @@ def _is_undelivered(episode: Episode, outages: Sequence[Outage], evidence: Evide
     """Whether requests or responses were being lost, so that the silence is no attempt to reach the process."""
     if "link unanswered" in episode.attempts or not evidence.sees_tcp or not outages:
         return False
+    if episode.evidence == "campaign":
+        return False  # its vote requests show that it has no leader, whichever packets were lost
     if "link answered" in episode.attempts and _has_working_link(episode, outages, evidence):
         return False
     first_ns, until_ns = episode.begun.time_ns, _until_ns(episode)

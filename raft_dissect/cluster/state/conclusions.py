@@ -50,7 +50,7 @@ def concluded(
         facts = observable_attempts(facts, evidence)
     failures = [lost for lost in facts.unreached if not _is_explained(lost, facts)]
     current = facts._replace(unreached=without_listen_overflows(failures, evidence))
-    failed = outages(current.unreached, evidence)
+    failed = outages(current, evidence)
     silences = tuple(silence for silence in facts.silences if not responses_are_stuck(silence, failed, facts.timing))
     current = current._replace(silences=silences, link_faults=link_faults(current, failed, evidence))
     missing = absences(current, failed, evidence, recent_ns)

@@ -119,10 +119,10 @@ def _had_stalled(failure: Unreached, evidence: Evidence) -> bool:
     return bool(first and evidence.at_port(name, "accepted").within(first.time_ns + thresholds.TOGETHER_NS, first_ns))
 
 
-def outages(failures: Iterable[Unreached], evidence: Evidence) -> list[Outage]:
-    """Group failed attempts by link and time; `failures` must be in chronological order."""
+def outages(facts: ClusterFacts, evidence: Evidence) -> list[Outage]:
+    """Group the failed attempts, which must be in chronological order, by link and time."""
     by_link: dict[tuple[ServerName, ServerName], list[Outage]] = {}
-    for failure in failures:
+    for failure in facts.unreached:
         if failure.kind not in _FAILURES:
             continue
         found = by_link.setdefault((failure.sender, failure.receiver), [])
@@ -130,11 +130,11 @@ def outages(failures: Iterable[Unreached], evidence: Evidence) -> list[Outage]:
         since_ns = failure.place.time_ns - thresholds.BLOCKED_NS * (failure.kind == "unanswered")
         earlier = found.pop().failures if found and found[-1].overlaps(since_ns, failure.place.time_ns) else ()
         together = (*earlier, failure)
-        found.append(Outage(failure.sender, failure.receiver, together, _recovery(together, evidence)))
+        found.append(Outage(failure.sender, failure.receiver, together, _recovery(together, facts, evidence)))
     return [outage._replace(is_up=_is_up(outage, evidence)) for found in by_link.values() for outage in found]
 
 
-def _recovery(failures: Sequence[Unreached], evidence: Evidence) -> Place | None:
+def _recovery(failures: Sequence[Unreached], facts: ClusterFacts, evidence: Evidence) -> Place | None:
     """Return the first packet after the last failed attempt that proves that the link works again."""
     last = max(failures, key=lambda failure: failure.last)
     sender, receiver, after_ns = last.sender, last.receiver, last.last.time_ns + 1
@@ -142,12 +142,28 @@ def _recovery(failures: Sequence[Unreached], evidence: Evidence) -> Place | None
     # The kernel reports a host as unreachable seconds after the attempt began, when the link may already work again.
     since_ns = after_ns - thresholds.BLOCKED_NS * (last.kind == "unreachable")
     proofs += [max(each.ended, last.last) for each in failures if each.ended and each.ended.time_ns >= since_ns]
-    if not (_are_large(failures) or _is_overtaken(Outage(sender, receiver, (*failures,), None), evidence)):
+    outage = Outage(sender, receiver, (*failures,), None)
+    if not (_are_large(failures) or _is_overtaken(outage, evidence)):
         answered = evidence.at_port(receiver, "accepted", sender) | evidence.at_port(receiver, "refused", sender)
         proofs.append(answered.first_from(after_ns))
-    starts = [flow.sustained_from(after_ns, _SUSTAINED_NS) for flow in _proof_of_delivery(sender, receiver, evidence)]
-    proofs.append(max(filter(None, starts)) if all(starts) else None)
+    proofs.append(_resumed(outage, facts, evidence))
     return min(filter(None, proofs), default=None)
+
+
+def _resumed(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Place | None:
+    """Return the start of the first Raft traffic after the failed attempts that proves delivery.
+
+    For a traced sender the proof rests on responses. With a short election timeout, vote requests are just as steady,
+    and prove nothing if they also arrived while connection attempts timed out.
+    """
+    sender, receiver, after = outage.sender, outage.receiver, outage.last
+    if outage.of_kind("unanswered") and (evidence.is_traced(sender) or not evidence.sees_tcp):
+        during = outage.first.time_ns + thresholds.IN_FLIGHT_NS, after.time_ns
+        if evidence.raft_from(receiver, sender).within(*during):
+            after = max((after, *(election.place for election in facts.elections if election.candidate == receiver)))
+    flows = _proof_of_delivery(sender, receiver, evidence)
+    starts = [flow.sustained_from(after.time_ns + 1, _SUSTAINED_NS) for flow in flows]
+    return max(filter(None, starts)) if all(starts) else None
 
 
 def _proof_of_delivery(sender: ServerName, receiver: ServerName, evidence: Evidence) -> list[LifeSigns]:
