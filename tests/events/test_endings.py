@@ -1,4 +1,4 @@
-"""On real clusters whose fault lasted until the end of the capture, no command says that it is over, or drops it."""
+"""On real clusters, no command drops a fault, or says that it is over before the capture shows that."""
 
 import pytest
 
@@ -18,7 +18,7 @@ def test_an_exit_whose_restart_would_not_show_is_not_resolved():
 
 
 def test_a_finding_that_only_loses_its_evidence_may_continue():
-    """The capturing follower stops trying an address that another host has taken."""
+    """A server reaches the capturing follower for a moment, while another host claims its address."""
     events = diagnosed(25024, "at1.wire.whole").events
     assert [event["may_continue"] for event in events if event["event"] == "finding_ended"] == [True]
 
@@ -66,3 +66,24 @@ def test_a_quorum_is_not_restored_by_recognizing_a_partition():
 @pytest.mark.parametrize(("seed", "view"), [(25010, "at4.process.whole"), (26131, "at2.process.late")])
 def test_a_traced_member_that_lost_its_address_keeps_reporting_the_lost_contact(seed, view):
     assert [(found["kind"], found["ended"]) for found in diagnosed(seed, view).alarms] == [("peers_down", None)]
+
+
+@pytest.mark.parametrize(
+    ("seed", "view"), [(26042, "at3.process+wire.late"), (27125, "at2.process.whole"), (29142, "at2.process+wire.late")]
+)
+def test_vote_requests_from_behind_a_firewall_are_no_recovery(seed, view):
+    output = diagnosed(seed, view)
+    assert kinds(output, "finding_begun")
+    assert kinds(output, "server_back") == []
+    assert all(event.get("superseded_by") for event in output.events if event["event"] == "finding_ended")
+
+
+def test_a_follower_that_only_sees_reset_handshakes_names_the_address_conflict():
+    alarms = diagnosed(25024, "at1.wire.whole").alarms
+    assert [(found["kind"], found["ended"]) for found in alarms] == [("address_conflict", None)]
+
+
+def test_vote_requests_after_a_silence_show_that_a_demoted_server_is_back():
+    output = diagnosed(29012, "at3.process.late")
+    assert kinds(output, "server_back") == ["unresponsive"]
+    assert all(found["ended"] for found in output.alarms)

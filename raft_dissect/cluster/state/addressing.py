@@ -79,6 +79,8 @@ class _Address:
         back = self._working_from(last.time_ns)
         if is_flapping and any(failure.last >= self._claims[0].place for failure in self._failures):
             first: Place | None = min(changes[0].place, self._failures[0].place)
+        elif is_flapping and self._has_reset_handshakes(changes[0].place):
+            first = changes[0].place
         else:
             first = next((place for place in suspect if self._broke_connections(place)), None)
         if first is None and (back is not None or not suspect):
@@ -94,6 +96,16 @@ class _Address:
             macs=tuple(dict.fromkeys(claim.mac for claim in claims)),
             claims=tuple(change.place for change in changes),
         )
+
+    def _has_reset_handshakes(self, since: Place) -> bool:
+        """Whether a server tried to send Raft messages, and its handshakes kept being reset before any steady traffic.
+
+        A follower may see nothing else: it does not connect to the server, and its SYN-ACKs go to the other host.
+        """
+        evidence = self._evidence
+        period = since.time_ns, (self._working_from(since.time_ns) or evidence.end).time_ns
+        resets = evidence.opened_from(self._host, "brief").starts(*period)
+        return len(resets) >= thresholds.MIN_REFUSALS and evidence.raft_from(self._name).within(*period) is not None
 
     def _contested(self, changes: Sequence[Claim]) -> Rebinding | None:
         """Each peer has its own neighbour table, so one that works does not show that the others reach the server."""
