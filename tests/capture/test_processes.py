@@ -6,10 +6,13 @@ import json
 import os
 import platform
 import shutil
+import socket
+import struct
 import subprocess
 import sys
+import threading
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from itertools import takewhile
 from typing import TYPE_CHECKING
 
@@ -18,7 +21,7 @@ import pytest
 from raft_dissect import wire
 from raft_dissect.capture.errors import UnavailableError
 from raft_dissect.capture.processes import bpf, build, open_processes, reader
-from raft_dissect.capture.processes.program import Program
+from raft_dissect.capture.processes.program import Kind, Program
 from raft_dissect.dissection import Dissection
 from raft_dissect.streams.segments import Segment, decode_segment
 from raft_dissect.values import Diagnostic, Message, ProcessEvent, StreamClosed, TimePassed, TransportEvent
@@ -167,6 +170,29 @@ def test_auto_finds_the_known_programs(name: str, monkeypatch: pytest.MonkeyPatc
 
 
 @needs_root
+@in_a_namespace
+def test_a_socket_is_read_although_it_reuses_a_descriptor_whose_close_has_not_returned() -> None:
+    """With SO_LINGER and unsent data, close() frees the descriptor at once, but returns only when the peer is gone."""
+    with closing(Program([], 1 << 20)) as program, socket.create_server(("127.0.0.1", 0)) as listener:
+        program.follow(os.getpid())
+        old = socket.create_connection(listener.getsockname())
+        peer, _ = listener.accept()
+        old.send(bytes(32 << 20), socket.MSG_DONTWAIT)
+        old.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 60))
+        descriptor, closer = old.fileno(), threading.Thread(target=old.close)
+        closer.start()
+        while os.path.lexists(f"/proc/self/fd/{descriptor}"):
+            time.sleep(0.001)
+        one, other = socket.socketpair()
+        peer.close()
+        closer.join()
+        with one, other:
+            assert descriptor in (one.fileno(), other.fileno())
+            os.write(descriptor, HELLO)
+        assert HELLO in [event.data for event in program.events() if event.kind == Kind.WRITTEN]
+
+
+@needs_root
 def test_a_running_process_is_found_by_its_name() -> None:
     name = f"named{os.getpid()}"
     named = f"open('/proc/self/comm', 'w').write('{name}'); print(flush=True); input()"
@@ -214,7 +240,7 @@ def test_the_kernel_accepts_the_program_for_arm64(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(platform, "machine", lambda: "aarch64")
     monkeypatch.setattr(bpf, "attach", lambda _, tracepoint: attached.append(tracepoint) or os.dup(0))
     Program(["no such process"], SMALLEST_RING).close()
-    assert attached == ["sched_process_exec", "sched_process_exit", "sys_exit"]
+    assert attached == ["sched_process_exec", "sched_process_exit", "sys_enter", "sys_exit"]
 
 
 @pytest.mark.skipif(shutil.which("clang") is None, reason="not installed: clang")

@@ -1,8 +1,8 @@
 /* Records the socket reads and writes of selected processes in a ring buffer. It changes nothing in them.
 
-   Each system call is examined when it returns: the registers still hold its arguments, and its result is known. So the
-   program needs no kernel structure except the registers, and the same bytecode runs on every kernel from 5.8 on.
-   build.py compiles it. */
+   Each system call except close() is examined when it returns: the registers still hold its arguments, and its result
+   is known. So the program needs no kernel structure except the registers, and the same bytecode runs on every kernel
+   from 5.8 on. build.py compiles it. */
 
 typedef unsigned char u8;
 typedef unsigned short u16;
@@ -120,13 +120,12 @@ INLINE int read_arguments(struct arguments *to, const struct registers *from) {
 }
 #endif
 
-/* Whether a system call may open, use or close a socket. Most of a server's calls only wait. */
+/* Whether a system call may open or use a socket. Most of a server's calls only wait. */
 INLINE int is_socket_call(u32 call) {
   switch (call) {
   case SYS_READ:
   case SYS_WRITE:
   case SYS_OPEN:
-  case SYS_CLOSE:
   case SYS_READV:
   case SYS_WRITEV:
   case SYS_DUP:
@@ -224,6 +223,26 @@ INLINE int open(u64 id, u64 process, u32 number, u32 family, u32 accepted) {
   return emit(id, OPENED, &socket, 0, accepted);
 }
 
+/* By the time that close() returns, another thread may have opened a new socket with the same descriptor. */
+SECTION("close") int call_began(u64 *context) {
+  if ((u32)context[1] != SYS_CLOSE)
+    return 0;
+  u64 id = current();
+  u32 process = id >> 32;
+  u64 *since = lookup(&processes, &process);
+  struct arguments arguments;
+  if (!since || read_arguments(&arguments, (void *)context[0]))
+    return 0;
+  struct descriptor descriptor = {process, arguments.first};
+  struct socket *socket = lookup(&sockets, &descriptor);
+  if (!socket || socket->process != *since)
+    return 0;
+  struct socket closed = *socket;
+  delete (&sockets, &descriptor);
+  u64 *wish = lookup(&wishes, &(u32){closed.number % WISHES});
+  return wish && *wish == closed.number << 1 ? 0 : emit(id, CLOSED, &closed, 0, closed.last_read);
+}
+
 SECTION("call") int call_returned(u64 *context) {
   u64 id = current();
   u32 process = id >> 32;
@@ -270,7 +289,7 @@ SECTION("call") int call_returned(u64 *context) {
     return 0; /* a file, a pipe: every socket has an entry */
   u64 *wish = lookup(&wishes, &(u32){socket->number % WISHES});
   u32 has_wish = wish && *wish >> 1 == socket->number;
-  if (has_wish && !(*wish & ENDS_ONLY) && call != SYS_CLOSE && call != SYS_ACCEPT && call != SYS_ACCEPT4)
+  if (has_wish && !(*wish & ENDS_ONLY) && call != SYS_ACCEPT && call != SYS_ACCEPT4)
     return 0;
 
   switch (call) {
@@ -305,11 +324,6 @@ SECTION("call") int call_returned(u64 *context) {
     return emit_data(id, LOCAL, socket, 0, 28, arguments.second, 28);
   case SYS_SHUTDOWN: /* Go forwards the peer's close this way */
     return result < 0 || socket->family != UNIX ? 0 : emit(id, FINISHED, socket, 0, 0);
-  case SYS_CLOSE: {
-    struct socket closed = *socket;
-    delete (&sockets, &descriptor);
-    return has_wish && !(*wish & ENDS_ONLY) ? 0 : emit(id, CLOSED, &closed, 0, closed.last_read);
-  }
   case SYS_WRITE:
   case SYS_WRITEV:
   case SYS_SENDTO:

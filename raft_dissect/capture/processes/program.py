@@ -18,7 +18,7 @@ from raft_dissect.capture.processes.ring import Ring
 from raft_dissect.util.installation import package_file
 
 _BUILT = "capture/processes/program.json"
-_TRACEPOINTS = {"exec": "sched_process_exec", "exit": "sched_process_exit", "call": "sys_exit"}
+_TRACEPOINTS = {"exec": "sched_process_exec", "exit": "sched_process_exit", "close": "sys_enter", "call": "sys_exit"}
 """The tracepoint for each part of the program, in attachment order. The last part depends on the others."""
 _MAX_PROCESSES, _MAX_SOCKETS = 4096, 65536
 _UNIX, _INET = 1, 2
