@@ -1,4 +1,4 @@
-"""On real clusters, no command drops a fault, or says that it is over before the capture shows that."""
+"""On real clusters, no command drops a fault, or claims more about its end than the capture shows."""
 
 import pytest
 
@@ -87,3 +87,19 @@ def test_vote_requests_after_a_silence_show_that_a_demoted_server_is_back():
     output = diagnosed(29012, "at3.process.late")
     assert kinds(output, "server_back") == ["unresponsive"]
     assert all(found["ended"] for found in output.alarms)
+
+
+def test_restarts_one_after_another_lose_no_quorum_because_a_follower_sees_a_return_late():
+    output = diagnosed(31133, "at6.wire.whole")
+    assert kinds(output, "server_back").count("down") == 3
+    assert "no_quorum" not in kinds(output, "finding_begun")
+
+
+def test_a_spare_that_refused_a_traced_leader_once_may_be_back():
+    printed = run("events", str(TEST_DATA / "reported" / "spare-refused-once.pcapng.xz")).out
+    assert "last seen: Server fd77::4 was down" in printed
+
+
+def test_a_packet_from_a_host_that_still_acknowledges_nothing_resolves_nothing():
+    events = diagnosed(31032, "at1.wire.late").events
+    assert [event["superseded_by"] for event in events if event["event"] == "finding_ended"] == ["partition"]

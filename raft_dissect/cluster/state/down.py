@@ -213,7 +213,7 @@ class _Server:
                 )
                 found = _REFUSED if is_own else attempts("address refused")
                 episode = Episode(self._name, found, begun or refusal, begun or refusal, ended, "refused")
-                yield episode._replace(unwatched=self._unwatched(max(failure.last for failure in inside), ended))
+                yield episode._replace(unwatched=self._unwatched(inside, ended))
 
     def _may_be_exit(self, begun: Place) -> bool:
         """Whether a disconnect ties the refusing host to the server. Any host at its address can send resets."""
@@ -268,16 +268,20 @@ class _Server:
     def _exits(self) -> dict[SilentPeriod, Place]:
         return dict(self.closings())
 
-    def _unwatched(self, refusal: Place, ended: Place | None) -> Place | None:
+    def _unwatched(self, refusals: Sequence[Unreached], ended: Place | None) -> Place | None:
         """Return the last refused connection, if the capture would not show a restart soon after it; otherwise None."""
-        end = self._evidence.end
+        end, refusal = self._evidence.end, max(failure.last for failure in refusals)
         if ended is None and self._evidence.sees_tcp:  # an interface also shows the attempts of other clients
             refusal = max(refusal, self._refused.last_until(end.time_ns) or refusal)
         # No further attempt comes from an observer that has exited.
         is_last = ended is None and any(event.kind == "exited" for _, event in self._evidence.lifecycle[-1:])
         due_ns = thresholds.BLOCKED_NS if is_last and not self._evidence.sees_tcp else self._timing.reconnect_ns
+        if ended is not None and self._facts.acting_leader(ended.time_ns):
+            due_ns = thresholds.BLOCKED_NS  # a leader retries every second, and its followers do not retry at all
         if (ended or end).time_ns - refusal.time_ns <= due_ns:
             return None
+        if not self._evidence.sees_tcp and sum(failure.times for failure in refusals) == 1:
+            return refusal  # nobody retries a spare, and system calls do not show the connections that it opens
         # A refusal is evidence only while the attempts continue. Only the leader keeps reconnecting.
         return None if ended is None and self._is_at_its_leader else refusal
 
