@@ -10,6 +10,7 @@ from raft_dissect import api
 from raft_dissect.results.condition import conditions
 from raft_dissect.streams import Engine
 from raft_dissect.values import Packet
+from tests.drills.stored import diagnosed
 from tests.drills.truth import Truth
 from tests.drills.views import extract
 from tests.support.build.notices import packed
@@ -206,3 +207,8 @@ def test_followers_with_unresolved_names_are_not_said_to_be_silent():
 def test_unanswered_attempts_prove_a_firewall_only_if_other_connections_work(view, cause):
     (capture,) = (TEST_DATA / "drills").glob(view)
     assert any(cause in finding.text for finding in api.analyze(capture).findings)
+
+
+def test_a_follower_that_only_sees_reset_handshakes_names_the_address_conflict():
+    alarms = diagnosed(25024, "at1.wire.whole").alarms
+    assert [(found["kind"], found["ended"]) for found in alarms] == [("address_conflict", None)]

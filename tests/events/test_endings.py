@@ -78,11 +78,6 @@ def test_vote_requests_from_behind_a_firewall_are_no_recovery(seed, view):
     assert all(event.get("superseded_by") for event in output.events if event["event"] == "finding_ended")
 
 
-def test_a_follower_that_only_sees_reset_handshakes_names_the_address_conflict():
-    alarms = diagnosed(25024, "at1.wire.whole").alarms
-    assert [(found["kind"], found["ended"]) for found in alarms] == [("address_conflict", None)]
-
-
 def test_vote_requests_after_a_silence_show_that_a_demoted_server_is_back():
     output = diagnosed(29012, "at3.process.late")
     assert kinds(output, "server_back") == ["unresponsive"]
