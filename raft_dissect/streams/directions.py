@@ -305,6 +305,8 @@ class Direction:
             parts = (identification - self.identification) & 0xFFFF
             if _UNKNOWN < self.sent < position < end and parts * length <= position - self.sent:
                 return False
+        if not identification and _NO_STAMP != stamp == self.stamp and self.sent < self.sent_end <= position:
+            return True  # a burst of retransmissions shares one timestamp, and is sent in ascending order
         elapsed_ns = time_ns - self.last_ns if file == self.last_file else 0
         return is_later(identification, stamp, self.identification, self.stamp, elapsed_ns)
 

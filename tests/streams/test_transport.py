@@ -206,6 +206,13 @@ def test_the_timestamp_is_used_if_there_is_no_identification() -> None:
     assert frames_of(result, "retransmission") == [10]
 
 
+def test_a_burst_of_retransmissions_shares_one_timestamp() -> None:
+    connection = Connection(*IPV6)
+    opening = [stamped(frame, 100) for frame in connection.opening()]
+    data, again = ([stamped(connection.data(at, DATA[at : at + 100]), t) for at in (0, 100, 200)] for t in (100, 400))
+    assert frames_of(run([*opening, *data, *data, *again, *again]), "retransmission") == [10, 11, 12]
+
+
 def test_without_identification_or_timestamp_only_a_long_delay_within_one_file_counts() -> None:
     connection = Connection()
     last = connection.data(200, DATA[200:300])
