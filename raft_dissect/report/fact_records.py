@@ -98,6 +98,7 @@ def finding_record(finding: Finding, facts: FactRecords) -> Record:
         **with_id_strings({"servers": list(finding.servers)}, "servers"),
         "evidence": places,
         "ended": None if finding.ended is None else facts.place(finding.ended),
+        "may_continue": finding.may_continue,
         "effects": [
             {
                 "kind": effect.kind,

@@ -33,7 +33,7 @@ class EventRecords:
         """Return the record of an event. `cluster` is zero-based."""
         keys = {key: value for key, value in self._fact(event.fact).items() if key not in _PLACED}
         if event.kind == "finding_ended":
-            keys |= {"superseded_by": event.superseded_by, "may_continue": event.may_continue}
+            keys["superseded_by"] = event.superseded_by
         return {
             "event": event.kind,
             **self._facts.place(event.place),
