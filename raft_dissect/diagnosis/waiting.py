@@ -187,7 +187,49 @@ class _Waiting(NamedTuple):
 
 
 def stale_clients(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Report clients that still wait for a response from one server, long after another has become the leader."""
+    """Report clients that wait or waited for one server, long after another had become the leader."""
+    yield from _still_waiting(facts, evidence)
+    for name, clients in evidence.clients:
+        past = [(end, wait) for wait in clients.all_waits() if (end := _stale_until(name, wait, facts, evidence))]
+        if past:
+            yield _was_stale(name, [wait for _, wait in past], max(end for end, _ in past))
+
+
+def _stale_until(name: ServerName, wait: Wait, facts: ClusterFacts, evidence: Evidence) -> Place | None:
+    """Return the end of a long wait for a former leader; None if the client may have given up earlier."""
+    asked, ended = wait.request.place, wait.answered or wait.closed
+    if ended is None or ended.time_ns - asked.time_ns < _HUNG_STALE_NS:
+        return None
+    leader, absences = facts.acting_leader(ended.time_ns), facts.absences_of(name, asked, ended)
+    if not absences or leader is None or leader.leader == name or ended.time_ns - leader.first.time_ns < STALE_NS:
+        return None
+    stream = wait.request.stream
+    client = evidence.directory.on(stream.source.host)
+    if facts.absences_of(client, asked, ended) or evidence.drops.within(asked.time_ns, ended.time_ns):
+        return None
+    resumed = evidence.writes.first_from(leader.first.time_ns)
+    is_open = stream.synthesized or all(absence.kind == "hung" for absence in absences)
+    return ended if is_open or (resumed is not None and resumed >= ended) else None
+
+
+def _was_stale(name: ServerName, waits: Sequence[Wait], ended: Place) -> Finding:
+    clients = first_few([str(wait.request.stream.source) for wait in waits])
+    longest = max(seconds_between(wait.request.place, wait.answered or wait.closed or ended) for wait in waits)
+    return Finding.of(
+        severity="warning",
+        kind="stale_clients",
+        description=Description(
+            f"client{'s' * (len(waits) > 1)} {clients} waited up to {duration(longest)} for the former leader "
+            f"({server(name)})"
+        ),
+        advice=Advice("give the clients' statements a timeout (`raft-dissect explain clients`)"),
+        servers=(name,),
+        evidence=(wait.request.place for wait in waits),
+        ended=ended,
+    )
+
+
+def _still_waiting(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
     end = evidence.end
     leader = facts.acting_leader(end.time_ns)
     if leader is None or end.time_ns - leader.first.time_ns < STALE_NS:

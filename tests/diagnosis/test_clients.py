@@ -337,10 +337,10 @@ def test_if_the_process_kept_running_the_advice_depends_on_the_release() -> None
     assert findings[0].advice.startswith("Check the leader's dqlite version")
 
 
-def dead_leader() -> list[Timed]:
+def dead_leader(until: int = 30_000) -> list[Timed]:
     """The new leader's connection attempts get no response."""
     attempt = Connection(FOLLOWERS[0]._replace(port=45000), LEADER).syn()
-    return stall(30_000) + [(10_000 + ms, attempt) for ms in (0, 1000, 3000, 7000, 15_000)]
+    return stall(until) + [(10_000 + ms, attempt) for ms in (0, 1000, 3000, 7000, 15_000)]
 
 
 @pytest.mark.parametrize("reconnects", [False, True])
@@ -349,6 +349,17 @@ def test_a_client_waits_for_a_dead_leader_unless_it_has_reconnected(reconnects: 
     again = Client(A._replace(port=40001), FOLLOWERS[0]).repeat([12_000] * reconnects, INSERT)
     findings, _ = diagnosed(dead_leader(), waiting, again)
     assert ("stale_clients" in kinds(findings)) != reconnects
+
+
+@pytest.mark.parametrize(("resumed_ms", "is_stale"), [(51_000, True), (12_000, False)])
+def test_a_long_wait_for_a_dead_leader_stays_reported_after_its_end(resumed_ms: int, is_stale: bool) -> None:
+    waiting = Client(A).execute(6000, INSERT, None).close(50_000)
+    again = Client(A._replace(port=40001), FOLLOWERS[0]).execute(resumed_ms, INSERT)
+    report = api.analyze(timed(*dead_leader(55_000), *waiting.frames, *again.frames))
+    stale = [finding for finding in report.findings if finding.kind == "stale_clients"]
+    assert [("waited up to 44 s" in finding.text, bool(finding.ended)) for finding in stale] == [
+        (True, True)
+    ] * is_stale
 
 
 # Upgrades
