@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknown, ServerName
     from raft_dissect.cluster.state.quorum import Quorum
 
+UNSEEN_LEADER = ("one_place", "voter_has_leader")
+"""The causes of `LeaderUnknown` in which the observer had no leader, although the others may have had one."""
 _NOW = Place(NEVER_NS, 0)
 """Only what lasts until the end of the capture includes this moment."""
 
@@ -138,7 +140,7 @@ def _advice(lost: _Lost, members: Quorum, observers: Sequence[ServerName]) -> Ad
 
 def past_silences(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield the latest ended periods without a visible leader that no single server or link explains."""
-    gaps = [gap for gap in facts.leader_unknown if gap.cause in ("one_place", "voter_has_leader")]
+    gaps = [gap for gap in facts.leader_unknown if gap.cause in UNSEEN_LEADER]
     past = (absence for absence in facts.absences if absence.evidence == "isolated" and absence.ended)
     if while_led := [absence for absence in past if not any(absence.overlaps(gap.first, gap.last) for gap in gaps)]:
         yield _unanswered(facts, while_led)

@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from raft_dissect.diagnosis.missing import seconds_of
+from raft_dissect.diagnosis.peers import UNSEEN_LEADER
 from raft_dissect.diagnosis.words import capital
 from raft_dissect.events.kinds import Restart
 from raft_dissect.report.findings import is_open, open_effects
@@ -330,7 +331,11 @@ def finding_stretches(
 def _period(finding: Finding, facts: ClusterFacts) -> Interval:
     """Return when a finding began and ended. A silence begins before the packet that proves it."""
     for gap in facts.leader_unknown if finding.kind == "peers_down" else ():
-        if finding.ended is not None and gap.first.time_ns < finding.ended.time_ns <= gap.last.time_ns:
+        if (
+            gap.cause in UNSEEN_LEADER
+            and finding.ended is not None
+            and gap.first.time_ns < finding.ended.time_ns <= gap.last.time_ns
+        ):
             return gap.first.time_ns, finding.ended.time_ns
     for absence in facts.absences:
         if ((absence.server,), (absence.place,)) == (finding.servers[:1], finding.evidence):
