@@ -28,6 +28,8 @@ NEIGHBOUR_NS = 60 * SECOND_NS
 """Linux verifies a neighbour's MAC address within this time. Until then, each peer may have a different one."""
 STABLE_NS = 10 * SECOND_NS
 """How long a server must stay up after its start or an outage before it counts as healthy."""
+LOOP_NS = 60 * SECOND_NS
+"""A server that stays up for longer is no longer in a restart loop."""
 FAILING_NS = 5 * SECOND_NS
 """Write failures that last this long are more than a brief retry by a client."""
 STALE_NS = 10 * SECOND_NS

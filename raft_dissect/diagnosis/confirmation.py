@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.absences import is_hang_of_replaced_leader
-from raft_dissect.cluster.state.health import follows, health
+from raft_dissect.cluster.state.health import follows, health, is_campaigning
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.util.units import SECOND_NS
 
@@ -76,12 +76,13 @@ def shows_recovery(finding: Finding, facts: ClusterFacts) -> bool:
 
 
 def shows_return(name: ServerName, facts: ClusterFacts) -> bool:
-    """Whether a missing server's packets mean that it is back. One that cannot be reached still requests votes."""
+    """Whether an absence that the diagnosis no longer has is over. An unreachable server still requests votes."""
+    leader = facts.current_leader
     if any(found.is_proven and not found.is_over for found in facts.rebindings if name in found.servers):
         return False
     if not any(fault.stops_raft and not fault.ended for fault in facts.link_faults if name in fault[:2]):
-        return True
-    leader = facts.current_leader
+        # A demoted server gets no heartbeats, so it requests votes even after its recovery.
+        return leader is None or not is_campaigning(facts, name, leader) or name in health(facts).members.others
     return leader is not None and follows(facts, name, leader)  # it does not need the blocked link
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 from raft_dissect.diagnosis.missing import rejection_before
@@ -75,6 +76,15 @@ def remarks(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) ->
     inferred = _faults(facts, members._replace(missing=missing, behind=()), lasting, findings)
     steps = (*(Step(finding.summary, finding.action) for finding in direct), *inferred)
     return tuple(dict.fromkeys(step.text for step in steps))
+
+
+def just_back(facts: ClusterFacts, findings: Sequence[Finding]) -> Iterator[Step]:
+    """Name the servers that have only just returned. A short capture may show one exit of a restart loop."""
+    named = {name for finding in findings if is_ongoing(finding) for name in finding.servers[:1]}
+    for name, absence in {absence.server: absence for absence in facts.absences}.items():
+        is_recent = absence.ended and facts.end and facts.end.time_ns - absence.ended.time_ns < STABLE_NS
+        if is_recent and absence.kind == "down" and name not in named:
+            yield _about(name, Step("was down recently", "check its log, unless a restart was planned"))
 
 
 def _direct(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Finding]:

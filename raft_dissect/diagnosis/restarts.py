@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import Spans
 from raft_dissect.cluster.state.down import unwatched_exit
+from raft_dissect.cluster.thresholds import LOOP_NS
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.missing import RESTART_SECONDS, how_often, seconds_of
 from raft_dissect.diagnosis.words import seconds_between, server
@@ -24,8 +25,6 @@ _START_SECONDS = 0.05
 """Minimum time that a process takes to restart. A shorter outage means that a proxy accepted the connection."""
 _LOOP = 3
 """Minimum number of outages in a restart loop."""
-_LOOP_UPTIME_SECONDS = 60.0
-"""A server that stays up for longer is no longer in a loop."""
 
 
 def _outages(facts: ClusterFacts) -> dict[ServerName, list[Absence]]:
@@ -75,10 +74,13 @@ def restart_loops(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield the servers that keep exiting soon after they start."""
     for name, outages in _outages(facts).items():
         loops: list[list[Absence]] = []
-        for outage in _restarts(facts, outages):
-            if not loops or _uptime(loops[-1][-1], outage) > _LOOP_UPTIME_SECONDS:
-                loops.append([])
-            loops[-1].append(outage)
+        proven = set(_restarts(facts, outages))
+        for outage in outages:
+            is_soon = bool(loops) and _uptime(loops[-1][-1], outage) <= LOOP_NS / SECOND_NS
+            if is_soon and (outage in proven or len(loops[-1]) >= _LOOP):  # closed connections only prolong a loop
+                loops[-1].append(outage)
+            elif outage in proven:
+                loops.append([outage])
         long = [loop for loop in loops if len(loop) >= _LOOP]
         if long:
             yield _loop(facts, name, long[-1])
@@ -92,7 +94,11 @@ def _loop(facts: ClusterFacts, name: ServerName, outages: Sequence[Absence]) -> 
     starts = [outage.ended for outage in outages if outage.ended is not None]
     uptime = median(sorted(_uptime(*pair) for pair in pairwise(outages)))
     last = outages[-1].ended
-    is_over = last is not None and seconds_between(last, facts.end or last) > max(3 * uptime, 2 * RESTART_SECONDS)
+    stable = max(3 * uptime, 2 * RESTART_SECONDS)
+    is_over = last is not None and seconds_between(last, facts.end or last) > stable
+    # A looping server is soon demoted to spare, and then its exits may leave no trace.
+    is_seen = last is not None and seconds_between(last, facts.last_seen(name) or last) > stable / 2
+    may_continue = is_over and not is_seen
     return Finding.of(
         severity="problem",
         kind="restart_loop",
@@ -100,12 +106,13 @@ def _loop(facts: ClusterFacts, name: ServerName, outages: Sequence[Absence]) -> 
             f"{server(name)} {'was' if is_over else 'is'} in a restart loop",
             f"{len(starts)} restarts in {duration(seconds_between(starts[0], starts[-1]))}, about "
             f"{duration(uptime)} of uptime each",
+            context="This capture cannot show whether it has stayed up since." * may_continue,
         ),
         advice=Advice(f"check the disk of {server(name)}, and its log from just before each exit"),
         servers=(name,),
         evidence=(outages[0].place, *starts),
         ended=last if is_over else None,
-    )
+    )._replace(may_continue=may_continue)
 
 
 def restarted_servers(facts: ClusterFacts) -> Iterator[Finding]:
@@ -137,7 +144,7 @@ def unwatched_exits(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding
                 servers=(known.name,),
                 evidence=(place,),
                 ended=place,
-            )
+            )._replace(may_continue=True)
 
 
 def _unseen_election(facts: ClusterFacts, outage: Absence) -> float:

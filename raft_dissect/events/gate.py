@@ -256,7 +256,9 @@ def _precedes(finding: Finding, emitted: Finding) -> bool:
 
 
 def _may_replace(finding: Finding, emitted: Finding, facts: ClusterFacts) -> bool:
-    return not emitted.servers or any(_member(name, facts) in finding.servers for name in emitted.servers)
+    names = {_member(name, facts) for name in emitted.servers}
+    names = names.union(*(found.servers for found in facts.rebindings if names & found.servers))
+    return not names or not names.isdisjoint(finding.servers)
 
 
 def _rekeyed(verdicts: dict[_Key, V], facts: ClusterFacts) -> dict[_Key, V]:
@@ -282,7 +284,7 @@ def _is_confirmed(absence: Absence, facts: ClusterFacts, horizon: Horizon) -> bo
 
 def _is_over(absence: Absence, facts: ClusterFacts, horizon: Horizon) -> bool:
     """Whether the outage has ended for certain. An absence that follows at once is part of the same outage."""
-    if absence.ended is None or not confirmation.shows_return(absence.server, facts):
+    if absence.ended is None:
         return False
     certain_ns = absence.ended.time_ns + confirmation.return_ns(absence, facts)
     later = (other for other in facts.absences if other.server == absence.server and other.begun > absence.begun)

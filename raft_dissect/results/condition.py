@@ -18,7 +18,15 @@ from raft_dissect.cluster.state.writes import current_slow_stores
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
-from raft_dissect.diagnosis.next_step import capture_at, is_stuck, next_steps, receiving, refusing_outsiders, remarks
+from raft_dissect.diagnosis.next_step import (
+    capture_at,
+    is_stuck,
+    just_back,
+    next_steps,
+    receiving,
+    refusing_outsiders,
+    remarks,
+)
 from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.results.members import MemberState, member_states
@@ -234,7 +242,7 @@ def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, is_healthy: boo
         return [step.text for step in [unaccounted_members(facts)] if step is not None]
     slow = [finding for finding in findings if (finding.kind, finding.severity) == ("slow_network", "warning")]
     steps = (*(Step(finding.summary, finding.action) for finding in slow[:1]), *map(refusing_outsiders, facts.hosts))
-    return [*_slow_followers(facts), *(step.text for step in steps if step is not None)]
+    return [*_slow_followers(facts), *(step.text for step in (*steps, *just_back(facts, findings)) if step is not None)]
 
 
 def _slow_followers(facts: ClusterFacts) -> list[str]:

@@ -98,3 +98,19 @@ def test_a_spare_that_refused_a_traced_leader_once_may_be_back():
 def test_a_packet_from_a_host_that_still_acknowledges_nothing_resolves_nothing():
     events = diagnosed(31032, "at1.wire.late").events
     assert [event["superseded_by"] for event in events if event["event"] == "finding_ended"] == ["partition"]
+
+
+def test_a_server_that_connects_from_another_address_is_not_back_while_its_own_refuses():
+    capture = str(TEST_DATA / "reported" / "connects-from-elsewhere.pcapng.xz")
+    assert "is back" not in run("events", capture).out
+    assert run("health", capture).out.startswith("degraded")
+
+
+def test_a_restart_loop_lasts_while_the_servers_sessions_keep_ending():
+    output = diagnosed(27051, "at2.wire.whole")
+    assert (kinds(output, "finding_begun"), kinds(output, "finding_ended")) == (["restart_loop"], [])
+
+
+def test_a_restart_loop_that_a_follower_no_longer_sees_may_continue():
+    (finding,) = diagnosed(29002, "at4.wire.late").alarms
+    assert (finding["kind"], finding["may_continue"]) == ("restart_loop", True)

@@ -215,15 +215,15 @@ def _is_stray_attempt(gap: SilentPeriod, outage: Outage, evidence: Evidence) -> 
 def _at_doubtful_address(
     name: ServerName, outages: Sequence[Outage], rebound: Sequence[Rebinding], evidence: Evidence
 ) -> Iterator[Episode]:
-    """Yield the lasting failures that would show a blocked link, if the server were known to have its address."""
-    doubts = [found for found in rebound if found.server == name and not found.is_over]
-    if not doubts or any(found.is_proven for found in doubts):
-        return
-    for outage in (outage for outage in outages if outage.receiver == name and outage.is_up and not outage.ended):
+    """Yield the lasting failures that would show a blocked link, if both ends were known to have their addresses."""
+    lasting = [found for found in rebound if not found.is_over]
+    doubted = {found.server for found in lasting} - {found.server for found in lasting if found.is_proven}
+    inbound = (outage for outage in outages if outage.receiver == name and outage.is_up and not outage.ended)
+    for outage in (outage for outage in inbound if doubted & {name, outage.sender}):
         first, least_ns = outage.first, thresholds.RETRY_NS
         is_long = outage.last.time_ns - first.time_ns >= least_ns
         if is_long and not evidence.raft_from(name).sustained_from(first.time_ns, least_ns):
-            has_witness = evidence.raft_to(outage.sender).sustained_from(first.time_ns, least_ns)
+            has_witness = name in doubted and evidence.raft_to(outage.sender).sustained_from(first.time_ns, least_ns)
             yield Episode(name, attempts(), first, first, None, "silence" if has_witness else "isolated")
 
 

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from functools import cached_property, reduce
-from itertools import pairwise
-from operator import or_
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.causes import Episode, attempts
+from raft_dissect.cluster.state.sessions import between_refusals, with_unseen_exits
 from raft_dissect.cluster.timing import SLOWEST, timing
 from raft_dissect.util.addresses import is_loopback
 
@@ -32,8 +31,8 @@ def stopped(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns:
     traced = None if exits else next((event for server, event in evidence.lifecycle if server == name), None)
     if traced is not None and traced.kind != "started":
         return []  # a traced process is running until its exit is recorded
-    if len(between := _between_sessions(name, exits, evidence)) > len(exits):
-        return between
+    if len(between := between_refusals(name, exits, evidence)) > len(exits):
+        return with_unseen_exits(between, evidence)
     server = _Server(facts, name, evidence, since_ns)
     # Several kinds of evidence may show one outage. The later ones here are stronger, and take precedence.
     episodes = (*server.disconnected(), *server.refusing_others(), *server.refusing())
@@ -44,31 +43,7 @@ def stopped(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns:
         if not any(known.overlaps(episode.begun, episode.ended or evidence.end) for known in exits)
         and (traced is None or episode.begun < traced.place)
     ]
-    return sorted([*exits, *inferred], key=lambda episode: episode.begun)
-
-
-def _between_sessions(name: ServerName, exits: Sequence[Episode], evidence: Evidence) -> list[Episode]:
-    """Return the outages of a spare that keeps exiting. It has no Raft traffic, and is tried too rarely to show each.
-
-    A port that is closed, open and closed again proves the restarts. The sessions of its host date them, if they all
-    end in between, and if no refusal falls into one.
-    """
-    if evidence.links(name):
-        return []
-    refused, end_ns = evidence.at_port(name, "refused"), evidence.end.time_ns
-    closed = refused.first_from(evidence.since_ns), *(episode.begun for episode in exits)
-    first, last = min(filter(None, closed), default=None), refused.last_until(end_ns)
-    if first is None or last is None or not evidence.at_port(name, "accepted").within(first.time_ns, last.time_ns):
-        return []
-    held = reduce(or_, (evidence.opened_from(host, "held") for host in evidence.hosts(name)), evidence.process(name))
-    gaps = [(gap.since, gap.until) for gap in held.gaps(first.time_ns, last.time_ns) if gap.since]
-    gaps = [
-        (since, until) for since, until in gaps if not until or until.time_ns - since.time_ns > thresholds.IN_FLIGHT_NS
-    ]
-    sessions = [(until.time_ns, since.time_ns) for (_, until), (since, _) in pairwise(gaps) if until]
-    if not sessions or any(b - a < thresholds.TOGETHER_NS or refused.within(a, b) for a, b in sessions):
-        return []
-    return [Episode(name, _REFUSED, since, since, until, "refused") for since, until in gaps]
+    return with_unseen_exits(sorted([*exits, *inferred], key=lambda episode: episode.begun), evidence)
 
 
 def closed_port(name: ServerName, evidence: Evidence) -> Place | None:
@@ -199,28 +174,55 @@ class _Server:
         failures = [
             failure for failure in self._facts.unreached if failure.receiver == self._name and failure.kind == "refused"
         ]
+        prolonged: Episode | None = None
         for gap, inside in _by_gap(failures, self._gaps_of).items():
-            first = max(inside[0].place, gap.since or inside[0].place)
-            until = gap.until or self._evidence.end
-            refusal = first if first == inside[0].place else self._refused.within(first.time_ns, until.time_ns)
-            if refusal is None:
+            episode = self._refusing_in(gap, inside)
+            if episode is None or (prolonged and prolonged.overlaps(episode.begun, episode.begun)):
                 continue
-            begun = self._last_disconnection(gap, refusal) or self._exits.get(gap)
-            if begun is not None or _are_persistent(inside, gap):
-                ended = self._back(gap, inside)
-                is_own = (begun is not None and self._may_be_exit(begun)) or (
-                    any(map(self._is_own_port, inside)) and not self._keeps_sending(refusal, ended)
-                )
-                found = _REFUSED if is_own else attempts("address refused")
-                episode = Episode(self._name, found, begun or refusal, begun or refusal, ended, "refused")
-                yield episode._replace(unwatched=self._unwatched(inside, ended))
+            if self._stays_unreached(episode):
+                episode = prolonged = episode._replace(ended=self._reached(episode.begun))
+            yield episode._replace(unwatched=self._unwatched(inside, episode.ended))
+
+    def _refusing_in(self, gap: SilentPeriod, failures: Sequence[Unreached]) -> Episode | None:
+        first = max(failures[0].place, gap.since or failures[0].place)
+        until = gap.until or self._evidence.end
+        refusal = first if first == failures[0].place else self._refused.within(first.time_ns, until.time_ns)
+        if refusal is None:
+            return None
+        begun = self._last_disconnection(gap, refusal) or self._exits.get(gap)
+        if begun is None and not _are_persistent(failures, gap):
+            return None
+        ended = self._back(gap, failures)
+        is_own = (begun is not None and self._may_be_exit(begun)) or (
+            any(map(self._is_own_port, failures)) and not self._keeps_sending(refusal, ended)
+        )
+        found = _REFUSED if is_own else attempts("address refused")
+        return Episode(self._name, found, begun or refusal, begun or refusal, ended, "refused")
+
+    def _stays_unreached(self, episode: Episode) -> bool:
+        """Whether refusals outlast a sign of life. A server that lost its address sends from one that nobody dials."""
+        sent = episode.ended
+        refusal = sent and self._refused.within(sent.time_ns, sent.time_ns + thresholds.GONE_NS)
+        if refusal is None or (self._reached(episode.begun) or refusal) < refusal:
+            return False
+        rebound = (found for found in self._facts.rebindings if self._name in found.servers)
+        is_rebound = any(found.first <= refusal <= found.last for found in rebound)
+        return is_rebound or episode.attempts != _REFUSED or self.was_reset(episode.begun, sent)
+
+    def _reached(self, begun: Place) -> Place | None:
+        """Return the first connection or request to the server after the start of an outage."""
+        signs = self._evidence.at_port(self._name, "accepted") | self._evidence.raft_to(self._name)
+        return signs.first_from(begun.time_ns + thresholds.TOGETHER_NS)
 
     def _may_be_exit(self, begun: Place) -> bool:
         """Whether a disconnect ties the refusing host to the server. Any host at its address can send resets."""
         around = begun.time_ns - thresholds.TOGETHER_NS, begun.time_ns + thresholds.TOGETHER_NS
-        opened = (link.connections for link in self._evidence.links(self._name) if link.sender == self._name)
-        ends = (end for group in opened for end in group.ended(*around))
-        return self._evidence.sees_tcp or {(end.by_client, end.is_reset) for end in ends} != {(True, True)}
+        if self._evidence.sees_tcp:
+            return True
+        links = self._evidence.links(self._name)
+        ends = [(end, link.sender == self._name) for link in links for end in link.connections.ended(*around)]
+        opened = [(end, is_client) for end, is_client in ends if is_client]
+        return {end.is_reset and end.by_client == is_client for end, is_client in opened or ends} != {True}
 
     def _is_own_port(self, refusal: Unreached) -> bool:
         """Whether another host at the server's address would probably have shown.
@@ -485,7 +487,8 @@ class _Server:
 def _are_persistent(refusals: Sequence[Unreached], gap: SilentPeriod) -> bool:
     """Whether refusals are more than those of servers that start one after another, which soon end."""
     span_ns = max(failure.last for failure in refusals).time_ns - refusals[0].place.time_ns
-    is_lasting = gap.until is None or span_ns >= thresholds.BLOCKED_NS
+    is_late = gap.until is None or gap.until.time_ns - refusals[0].place.time_ns >= thresholds.STABLE_NS
+    is_lasting = is_late or span_ns >= thresholds.BLOCKED_NS
     return sum(failure.times for failure in refusals) >= thresholds.MIN_REFUSALS - is_lasting
 
 

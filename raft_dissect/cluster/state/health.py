@@ -112,8 +112,15 @@ def follows(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
         return False  # no heartbeat reaches it, and in TLS its first request can look like a response
     if _is_retransmitted_to(facts, name, leader, seen):
         return False  # with slow timers, TCP shows this long before a response is overdue
-    asked = next((election for election in reversed(facts.elections) if election.candidate == name), None)
-    return asked is None or asked.place <= leader.first or seen.time_ns - asked.place.time_ns > JUST_NOW_NS
+    return not is_campaigning(facts, name, leader)
+
+
+def is_campaigning(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
+    """Whether a server's last message was a vote request, although the leader had been elected before."""
+    asked = next((election.place for election in reversed(facts.elections) if election.candidate == name), None)
+    if asked is None or asked <= leader.first:
+        return False
+    return (facts.last_seen(name) or asked).time_ns - asked.time_ns <= JUST_NOW_NS
 
 
 def _is_retransmitted_to(facts: ClusterFacts, name: ServerName, leader: Leadership, seen: Place) -> bool:
