@@ -10,6 +10,7 @@ from tests.drills.causes import CAUSE_KINDS, CLIENT_KINDS, ELECTION_KINDS, FROM_
 from tests.drills.evidence import evident_faults
 from tests.drills.false_clients import false_client_claims, false_writes
 from tests.drills.false_events import false_event, latest_cause
+from tests.drills.outages import lost_outages
 from tests.drills.plan import ADDRESS_FAULTS
 from tests.drills.timeline import DEGRADING, INTERMITTENT, SLACK_SECONDS, STILL_SENDING, is_active, moments
 from tests.drills.truth import HEALTH_SOURCES
@@ -38,7 +39,7 @@ def falsehoods(scene: Scene, output: Output) -> list[str]:
         is_finding = event["event"] in ("finding_begun", "finding_ended")
         reasons = _in_finding(scene, event, latest_cause(scene, event)) if is_finding else false_event(scene, event)
         found += [f"events: {reason}" for reason in reasons]
-    return list(dict.fromkeys(found))
+    return list(dict.fromkeys((*found, *lost_outages(scene, output))))
 
 
 def _recent(scene: Scene) -> list[float]:

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from tests.drills.scene import Json
 
 BEGIN, FAULT, ELECTED, LATE, END = 1000, 1010, 1015, 1025, 1060
+AT_LATE = {"time": "1970-01-01T00:17:05.000000000Z"}
 UNKNOWN = {"state": "unknown", "leader": None, "up": [], "missing": [], "may_fail": None}
 
 
@@ -114,6 +115,29 @@ def test_cause_and_server_must_both_be_right(kind: str, right: str, wrong: str) 
 @pytest.mark.parametrize("name", [host(3), f"{host(3)}:9000", 10**18 + 3, "node3"])
 def test_servers_are_recognised_by_any_name(name: object) -> None:
     assert verdict(drill(fault("kill", 2)), finding("server_down") | {"servers": [name]}).false
+
+
+@pytest.mark.parametrize(
+    ("kind", "end", "is_false"), [("kill", None, True), ("kill", LATE, False), ("crashloop", None, False)]
+)
+def test_a_server_is_not_back_while_its_fault_lasts(kind: str, end: float | None, is_false: bool) -> None:
+    back = {"event": "server_back", "server": host(2), "kind": "down", "time_ns": LATE * 10**9}
+    found = verdict(drill(fault(kind, 2, end=end)), events=[back]).false
+    assert found == ["events: down of 2 ended before the fault"] * is_false
+
+
+def test_a_finding_that_ends_before_its_fault_must_say_that_it_may_continue() -> None:
+    truth = drill(fault("crashloop", 2))
+    loop = finding("restart_loop", 2) | {"ended": AT_LATE}
+    assert verdict(truth, loop).false == ["report: restart_loop of 2 ended before the fault"]
+    assert verdict(truth, loop | {"may_continue": True}).false == []
+
+
+def test_the_report_must_keep_an_outage_that_was_an_event() -> None:
+    truth = drill(fault("kill", 2, end=LATE))
+    events = [{"event": "server_missing", "server": host(2), "kind": "down", "time_ns": FAULT * 10**9}]
+    assert verdict(truth, events=events).false == ["report: down of 2 vanished"]
+    assert verdict(truth, finding("server_restarted", 2, severity="note"), events=events).false == []
 
 
 def test_only_the_first_two_alarms_name_a_cause() -> None:
@@ -214,7 +238,8 @@ def test_health_after_a_failover(health: Json, false: list[str]) -> None:
     ],
 )
 def test_events_after_a_failover(event: Json, is_false: bool) -> None:
-    assert bool(verdict(failover("kill"), at=2, events=[{"time_ns": LATE * 10**9} | event]).false) == is_false
+    events = [{"time_ns": LATE * 10**9} | event]
+    assert bool(verdict(failover("kill"), finding("server_down", 1), at=2, events=events).false) == is_false
 
 
 @pytest.mark.parametrize(
@@ -247,8 +272,9 @@ def test_a_leader_counts_from_before_its_first_answer_unless_a_member_denied_it(
 
 def test_events_may_be_provisional_but_findings_may_not() -> None:
     truth, time = drill(fault("drop", 2)), {"time_ns": ELECTED * 10**9}
-    assert not verdict(truth, events=[{"event": "server_missing", "server": host(2), "kind": "gone", **time}]).false
-    assert verdict(truth, events=[{"event": "finding_begun", **finding("server_gone", 2), **time}]).false
+    final, missing = finding("firewall", 2), {"event": "server_missing", "server": host(2), "kind": "gone"}
+    assert not verdict(truth, final, events=[missing | time]).false
+    assert verdict(truth, final, events=[{"event": "finding_begun", **finding("server_gone", 2), **time}]).false
 
 
 def test_a_server_that_is_back_is_not_missing() -> None:
@@ -334,7 +360,7 @@ def test_client_impact_is_accepted_only_while_clients_were_affected(kind: str) -
     truth, still = failover("unplug"), finding(kind, 1)
     truth.failed_writes = {"3": [ELECTED]}
     assert verdict(truth, still, at=2).false
-    assert not verdict(truth, still | {"ended": {"frame": 1}}, at=2).false
+    assert not verdict(truth, still | {"ended": AT_LATE}, at=2).false
     truth.failed_writes = {"3": [ELECTED, END - 1]}
     assert not verdict(truth, still, at=2).false
 
