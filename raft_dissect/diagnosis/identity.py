@@ -74,7 +74,8 @@ def _sends_from_elsewhere(facts: ClusterFacts, found: ServerFact, lost: Unreache
         if found.name == lost.receiver
         else Description(f"{server(names[0])} seems to have moved", f"it is {stale}")
     )
-    is_tried_lately = (facts.end or lost.last).time_ns - lost.last.time_ns < facts.timing.reconnect_ns
+    last = max((failure.last for failure in facts.unreached if failure.address == lost.address), default=lost.last)
+    is_tried_lately = (facts.end or last).time_ns - last.time_ns < facts.timing.reconnect_ns
     return Finding.of(
         "problem" if leads else "warning",
         "server_moved",
@@ -82,7 +83,7 @@ def _sends_from_elsewhere(facts: ClusterFacts, found: ServerFact, lost: Unreache
         _restore_address(names[0]) if facts.estimated else _how_to_find(facts, found, lost.sender, address),
         tuple(dict.fromkeys((*names, lost.sender))),
         (lost.place,),
-        ended=None if leads or is_tried_lately else lost.last,
+        ended=None if leads or is_tried_lately else last,
     )
 
 

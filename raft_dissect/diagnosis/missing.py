@@ -221,8 +221,9 @@ def rejection_before(facts: ClusterFacts, absence: Absence) -> Rejection | None:
 
 
 def _not_following(_: ClusterFacts, absence: Absence) -> tuple[str, Advice]:
+    asks, do = ("asked", "did") if absence.ended else ("asks", "do")
     return (
-        "it asks for votes instead of responding, so the leader's heartbeats do not reach it",
+        f"it {asks} for votes instead of responding, so the leader's heartbeats {do} not reach it",
         Advice(f"check the network and the firewalls between the leader and {server(absence.server)}"),
     )
 

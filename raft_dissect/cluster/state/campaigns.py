@@ -22,7 +22,8 @@ def campaigning(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> It
     if leader is None or leader.leader == name or leader.ended_by != "capture_end":
         return
     rounds = _latest_rounds(name, leader, facts)
-    if not rounds or not _is_ongoing(name, rounds, evidence):
+    ended = _reached_again(name, leader, rounds, evidence)
+    if not rounds or not (ended or _is_ongoing(name, rounds, evidence)):
         return
     first, heartbeats = rounds[0], evidence.raft_from(leader.leader, name)
     # Only a capture at the leader shows this server's responses. Elsewhere, one lost heartbeat or a restart explains a
@@ -37,10 +38,20 @@ def campaigning(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> It
     if _is_addressed(name, facts, evidence) and not is_ignored(name, leader.leader, first, facts, evidence):
         # TCP keeps sending only while data is acknowledged. The heartbeats then merely wait behind that data.
         is_delivered = heartbeats.sustained_from(first.time_ns, evidence.timing.following_ns) is not None
-        episode = Episode(name, attempts("raft answered", "observer answered"), first, first, None, "campaign")
+        episode = Episode(name, attempts("raft answered", "observer answered"), first, first, ended, "campaign")
         is_owed = is_at_leader or facts.configuration is not None
-        is_lost = evidence.sees_tcp and is_owed and not is_delivered
+        is_lost = evidence.sees_tcp and is_owed and (ended or not is_delivered)
         yield episode.observing("link unanswered") if is_lost else episode
+
+
+def _reached_again(name: ServerName, leader: Leadership, rounds: Sequence[Place], evidence: Evidence) -> Place | None:
+    """Return the capturing leader's first message to a server, if it ended several unanswered rounds."""
+    if len(rounds) < 2 or leader.leader != evidence.vantage:
+        return None
+    sent = evidence.raft_from(leader.leader, name).first_from(rounds[0].time_ns)
+    if sent is None or not thresholds.TOGETHER_NS < sent.time_ns - rounds[-1].time_ns <= evidence.timing.campaign_ns:
+        return None
+    return sent if evidence.raft_from(name, leader.leader).first_from(sent.time_ns) else None
 
 
 def is_ignored(name: ServerName, leader: ServerName, asked: Place, facts: ClusterFacts, evidence: Evidence) -> bool:

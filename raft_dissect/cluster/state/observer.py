@@ -22,7 +22,7 @@ from raft_dissect.values import Place
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, Rebinding, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.causes import Episode
     from raft_dissect.cluster.state.links import Outage
@@ -181,7 +181,7 @@ class Observers:
         rebound = [found for found in self._rebound if episode.overlaps(found.first, found.last)]
         misaddressed = {server for found in rebound for server in found.servers}
         if name in misaddressed and episode.evidence != "isolated":
-            return episode.observing("address rebound", "observer answered")
+            return self._until_reached(episode, rebound).observing("address rebound", "observer answered")
         period = episode.begun.time_ns - evidence.timing.following_ns, (episode.ended or evidence.end).time_ns
         failing = [outage for sender in self._outages.get(name, ()) for outage in self._failing(sender, name, period)]
         senders = {link.sender for link in evidence.links(name) if link.receiver == name}
@@ -194,6 +194,16 @@ class Observers:
         if is_decided:
             return episode
         return self._tested(episode, observers, failing) if observers else episode.observing("observer answered")
+
+    def _until_reached(self, episode: Episode, rebound: Sequence[Rebinding]) -> Episode:
+        """Reopen an episode that ended only because the server sends from a new address, which nobody dials."""
+        evidence, name = self._evidence, episode.server
+        has_left = any(found.server == name and found.successor and not found.is_over for found in rebound)
+        if episode.ended is None or not has_left:
+            return episode
+        reached = evidence.at_port(name, "accepted") | evidence.raft_to(name)
+        is_reached = reached.first_from(episode.ended.time_ns - thresholds.TOGETHER_NS)
+        return episode if is_reached else episode._replace(ended=None)
 
     def _tested(self, episode: Episode, observers: Collection[ServerName], failing: Sequence[Outage]) -> Episode:
         """Look for a witness at the time of the attempts; `failing` are the outages towards the server."""

@@ -175,8 +175,15 @@ class _Server:
             gaps = self._delivery.working.gaps(first_ns, quiet.until.time_ns - 1 if quiet.until else self._end.time_ns)
             found = [episode for gap in gaps if self._is_long(gap) and (episode := self._ignored(gap, quiet.since))]
             yield from found
-            if quiet.since and not quiet.until and all(episode.ended for episode in found):
+            is_explained = any(quiet.until or not episode.ended for episode in found)
+            if quiet.since and not is_explained and (not quiet.until or self._roles_are_unchanged(quiet.since)):
                 yield from filter(None, [self._vanished(quiet.since)])
+
+    def _roles_are_unchanged(self, since: Place) -> bool:
+        """Whether the present leader and roles are known to have applied since an earlier packet."""
+        facts, leader = self._facts, self._facts.current_leader
+        is_changed = facts.unreadable_configuration or any(found.place > since for found in facts.configurations[-1:])
+        return leader is not None and leader.first < since and not (facts.estimated or is_changed)
 
     def _long_pauses(self, time_ns: int) -> Iterator[SilentPeriod]:
         """Yield the long gaps in the server's Raft traffic from `time_ns` on.
