@@ -3,7 +3,7 @@
 A server in a restart loop is soon demoted to spare. It then has no Raft traffic, and is tried too rarely to show each
 exit. But its application connects to the leader at every start.
 
-Invariant: sessions never prove a loop, because another program may open them. They only date one that is proven.
+Invariant: sessions count only once other evidence shows two outages, because another program may open them.
 """
 
 from __future__ import annotations
