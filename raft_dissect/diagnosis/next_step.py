@@ -81,10 +81,11 @@ def remarks(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) ->
 def just_back(facts: ClusterFacts, findings: Sequence[Finding]) -> Iterator[Step]:
     """Name the servers that have only just returned. A short capture may show one exit of a restart loop."""
     named = {name for finding in findings if is_ongoing(finding) for name in finding.servers[:1]}
-    for name, absence in {absence.server: absence for absence in facts.absences}.items():
-        is_recent = absence.ended and facts.end and facts.end.time_ns - absence.ended.time_ns < STABLE_NS
-        if is_recent and absence.kind == "down" and name not in named:
-            yield _about(name, Step("was down recently", "check its log, unless a restart was planned"))
+    latest = {absence.server: absence for absence in facts.absences if absence.server not in named}
+    returns = {name: absence.ended for name, absence in latest.items() if absence.kind == "down" and absence.ended}
+    if names := [name for name, back in returns.items() if (facts.end or back).time_ns - back.time_ns < STABLE_NS]:
+        verb, logs = ("were", "their logs") if len(names) > 1 else ("was", "its log")
+        yield Step(f"{servers(names)} {verb} down recently", f"check {logs}, unless a restart was planned")
 
 
 def _direct(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Finding]:

@@ -34,8 +34,7 @@ LINES = {
     "; server 2 was down recently: check its log, unless a restart was planned",
     "hung-leader": "healthy: server 1 is leader (term 4, since 13:22:36); 3/3 servers up; can tolerate 1 failure",
     "joint-restarts": "healthy: server 3 is leader (term 5, since 13:18:27); 3/3 servers up; can tolerate 1 failure"
-    "; server 1 was down recently: check its log, unless a restart was planned"
-    "; server 2 was down recently: check its log, unless a restart was planned",
+    "; servers 1 and 2 were down recently: check their logs, unless a restart was planned",
     "leader-removed": "healthy: server 2 is leader (term 4, since 13:19:42); 2/2 voters up; one more failure loses "
     "quorum",
     "tls-joined-late": "healthy: server 10.77.0.1 is probably leader; 3/3 servers up; can tolerate 1 failure "
