@@ -125,6 +125,13 @@ class Evidence:
         """Return the times at which Raft traffic was sent to a server."""
         return self._raft(link for link in self.links(name) if link.receiver == name)
 
+    def reached(self, name: ServerName) -> LifeSigns:
+        """Return the times at which a server accepted a connection or was sent a request.
+
+        Its own messages may come from an address that nobody dials, so only these end an outage of its address.
+        """
+        return self.at_port(name, "accepted") | self.raft_to(name)
+
     def at_port(self, name: ServerName, evidence_kind: EvidenceKind, client: ServerName | None = None) -> LifeSigns:
         """Return the times at which connections to a server's port showed activity of the kind `evidence_kind`.
 

@@ -211,8 +211,7 @@ class _Server:
 
     def _reached(self, begun: Place) -> Place | None:
         """Return the first connection or request to the server after the start of an outage."""
-        signs = self._evidence.at_port(self._name, "accepted") | self._evidence.raft_to(self._name)
-        return signs.first_from(begun.time_ns + thresholds.TOGETHER_NS)
+        return self._evidence.reached(self._name).first_from(begun.time_ns + thresholds.TOGETHER_NS)
 
     def _may_be_exit(self, begun: Place) -> bool:
         """Whether a disconnect ties the refusing host to the server. Any host at its address can send resets."""

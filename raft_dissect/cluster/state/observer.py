@@ -201,8 +201,7 @@ class Observers:
         has_left = any(found.server == name and found.successor and not found.is_over for found in rebound)
         if episode.ended is None or not has_left:
             return episode
-        reached = evidence.at_port(name, "accepted") | evidence.raft_to(name)
-        is_reached = reached.first_from(episode.ended.time_ns - thresholds.TOGETHER_NS)
+        is_reached = evidence.reached(name).first_from(episode.ended.time_ns - thresholds.TOGETHER_NS)
         return episode if is_reached else episode._replace(ended=None)
 
     def _tested(self, episode: Episode, observers: Collection[ServerName], failing: Sequence[Outage]) -> Episode:
