@@ -16,6 +16,7 @@ from raft_dissect.tls.estimates.roles import Candidate
 from raft_dissect.values import Packet
 from tests.support import captures
 from tests.support.build.packets import FIN, PSH, SECOND, START, Address, Connection
+from tests.support.build.scripts import Script, command
 from tests.support.build.tls_captures import TLS_1_2, TLS_1_3, Exchange, Sealing, sealed
 from tests.support.captures import truth
 from tests.support.drive.command import run
@@ -57,6 +58,17 @@ FILES = list(HEARTBEAT) if EVERY else [f"{RUN}.pcap", "s3-cowsql-0.22.1.pcap", "
 def test_the_heartbeat_estimate_is_within_ten_percent(file: str) -> None:
     for version in (TLS_1_2, TLS_1_3):
         assert of_run(file, version).heartbeat_seconds == pytest.approx(HEARTBEAT[file], rel=0.1)
+
+
+def test_the_downtime_in_a_restart_loop_is_no_heartbeat_interval() -> None:
+    """Entries every 200 ms leave no heartbeat to measure, and the follower is down for 3 s in every 6."""
+    script = Script()
+    for start in range(0, 24_000, 6000):
+        for time in range(start, start + 3000, 200):
+            script.at(time).append(1, 2, 2, (time, 2), command(2, 2000)).result(2, 1, 2, time + 1)
+        script.kill(2)
+    (facts,) = estimates(sealed(script.packets(), None, Sealing(TLS_1_3)))
+    assert facts.heartbeat_seconds == pytest.approx(0.2, rel=0.1)
 
 
 @pytest.mark.parametrize("file", FILES)

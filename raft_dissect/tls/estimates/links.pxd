@@ -34,6 +34,7 @@ cdef class EncryptedLink:
     cdef public bint _is_slow
     cdef public long long _entries_ns
     cdef public long long _heartbeat_ns
+    cdef public long long _opened_ns
     cdef public long long _last_ns
     cdef public dict _leading_ns
     cdef public dict _measured_ns

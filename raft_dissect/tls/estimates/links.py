@@ -91,6 +91,7 @@ class EncryptedLink:
         "_last_ns",
         "_leading_ns",
         "_measured_ns",
+        "_opened_ns",
         "_run",
         "_was_response",
         "bytes",
@@ -152,6 +153,8 @@ class EncryptedLink:
         self.heartbeats: deque[int] = deque(maxlen=_MAX_INTERVALS)
         """The latest measurements of the heartbeat interval, in nanoseconds."""
         self._heartbeat_ns = 0
+        self._opened_ns = 0
+        """The time of the first record on the latest connection."""
         self._has_fast_timer = False
         """Whether a heartbeat has followed a short pause. One that ends a long pause also fits slow timers."""
         self._measured_ns = measured_ns
@@ -175,6 +178,8 @@ class EncryptedLink:
     def _take(self, size: int, place: Place, is_turn: bool, is_first: bool) -> None:
         time_ns = place.time_ns
         self._burst(size, place, time_ns, is_turn)
+        if is_first:
+            self._opened_ns = time_ns
         self.records += 1
         self.bytes += size
         is_tail = not is_turn and self._was_response is False and time_ns == self._last_ns
@@ -217,7 +222,8 @@ class EncryptedLink:
         run = self._run
         interval_ns = 0 if run is None else time_ns - run._last_ns
         is_vote = size == _VOTE and is_turn
-        if interval_ns >= _MIN_INTERVAL_NS and not is_vote:
+        # A pause between two connections is the receiver's downtime, which says nothing about the sender's timer.
+        if _MIN_INTERVAL_NS <= interval_ns <= time_ns - self._opened_ns and not is_vote:
             self._measure(size, time_ns, interval_ns)
         pause_ns = _PAUSE_NS if interval_ns <= _MAX_MEAN_NS else self._learn_pause()
         if run is None or is_vote or interval_ns > pause_ns:
