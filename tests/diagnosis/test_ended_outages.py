@@ -1,6 +1,14 @@
-"""On real clusters, an outage that is reported while it lasts is still reported after it has ended."""
+"""An outage that is reported while it lasts is still reported after it has ended."""
 
+import pytest
+
+from raft_dissect import analyze
+from raft_dissect.wire.table import STANDBY, VOTER
 from tests.drills.stored import diagnosed
+from tests.support.build.absences import missing, without_server_2
+from tests.support.build.heartbeats import beat
+from tests.support.build.scripts import Script, change
+from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
@@ -25,3 +33,40 @@ def test_a_spare_that_refused_twice_and_accepted_half_a_minute_later():
     arguments = "--members", f"{stem}.yaml", f"{stem}.pcap.xz"
     assert "Server fd77::1 was down for up to 30.1 s" in run("report", *arguments).out
     assert "server fd77::1 was down recently" in run("health", *arguments).out
+
+
+def test_an_unplugged_member_whose_own_capture_was_empty_meanwhile():
+    (finding,) = diagnosed(35314, "at5.wire.whole").alarms
+    assert (finding["kind"], finding["servers"][0], bool(finding["ended"])) == ("peers_down", "fd77::5", True)
+
+
+def _encrypted(script):
+    (facts,) = analyze(sealed(script.packets(), None, Sealing(TLS_1_3))).all_clusters
+    return facts
+
+
+def test_a_capture_that_paused_shows_no_outage():
+    script = beat(beat(Script(), 0, 3000, 2, 3), 23_000, 26_000, 2, 3)
+    assert missing(_encrypted(script)) == []
+
+
+def test_an_encrypted_follower_to_which_the_leader_had_no_route():
+    script = without_server_2(beat(Script(), 0, 3000, 2, 3), 3000, 23_000)
+    assert missing(_encrypted(beat(script, 23_000, 26_000, 2, 3))) == [("10.0.0.2", "unresponsive", 2902, 23_002)]
+
+
+@pytest.mark.parametrize("later_role", [VOTER, STANDBY])
+def test_a_voter_to_which_the_leader_had_no_route_whatever_its_later_role(later_role):
+    script = Script().append(1, 3, 2, (0, 0), change(2, dict.fromkeys((1, 2, 3), VOTER)))
+    beat(without_server_2(beat(script, 0, 3000, 2, 3), 3000, 23_000), 23_000, 26_000, 2, 3)
+    script.append(1, 3, 2, (1, 2), change(2, {1: VOTER, 2: later_role, 3: VOTER}))
+    assert missing(script.facts()) == [(2, "unresponsive", 2902, 23_002)]
+
+
+def test_each_period_in_which_a_follower_requested_votes_instead():
+    script = beat(Script(), 0, 3000, 2, 3)
+    for start in (3000, 23_000):
+        for time in range(start, start + 8000, 2000):
+            without_server_2(script.at(time).request_vote(2, 1, 3, pre=1), time, time + 2000)
+        beat(script, start + 8000, start + 20_000, 2, 3)
+    assert missing(script.facts()) == [(2, "cut_off", 3000, 11_000), (2, "cut_off", 23_000, 31_000)]

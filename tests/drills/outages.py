@@ -34,8 +34,8 @@ def _vanished(scene: Scene, output: Output) -> Iterator[str]:
     findings = (finding for finding in output.findings if finding["kind"] != "begun_midway")
     reported = {member for finding in findings for member in scene.involved(finding)}
     for event in (event for event in output.events if event["event"] in ("server_missing", "finding_begun")):
-        member = _subject(scene, event)
-        if member not in reported and scene.faults_of(member):
+        members = scene.servers(event) if event["kind"] == "peers_down" else [_subject(scene, event)]
+        if reported.isdisjoint(members) and any(map(scene.faults_of, members)):
             yield f"report: {_label(scene, event)} vanished"
 
 

@@ -140,6 +140,11 @@ def test_the_report_must_keep_an_outage_that_was_an_event() -> None:
     assert verdict(truth, finding("server_restarted", 2, severity="note"), events=events).false == []
 
 
+def test_the_report_must_keep_a_loss_of_contact_whichever_end_was_faulty() -> None:
+    events = [finding("peers_down", 1, 2) | {"event": "finding_begun", "time_ns": FAULT * 10**9}]
+    assert "report: peers_down of 1 vanished" in verdict(drill(fault("unplug", 2, end=LATE)), events=events).false
+
+
 def test_only_the_first_two_alarms_name_a_cause() -> None:
     truth, cause, other = drill(fault("kill", 2)), finding("server_down", 2), finding("failed_connections", 2)
     assert verdict(truth, finding("begun_midway", severity="note"), other, cause).is_named

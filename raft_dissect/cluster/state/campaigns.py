@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
@@ -17,13 +17,18 @@ if TYPE_CHECKING:
 
 
 def campaigning(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Iterator[Episode]:
-    """Yield an episode if a server keeps requesting votes because the leader's heartbeats do not reach it."""
+    """Yield the episodes in which a server kept requesting votes, because the leader's heartbeats did not reach it."""
     leader = max(facts.leaders, key=lambda leadership: leadership.term, default=None)
-    if leader is None or leader.leader == name or leader.ended_by != "capture_end":
-        return
-    rounds = _latest_rounds(name, leader, facts)
+    if leader is not None and leader.leader != name and leader.ended_by == "capture_end":
+        for rounds in _series(name, leader, facts):
+            yield from _unled(name, leader, rounds, facts, evidence)
+
+
+def _unled(
+    name: ServerName, leader: Leadership, rounds: Sequence[Place], facts: ClusterFacts, evidence: Evidence
+) -> Iterator[Episode]:
     ended = _reached_again(name, leader, rounds, evidence)
-    if not rounds or not (ended or _is_ongoing(name, rounds, evidence)):
+    if not (ended or _is_ongoing(name, rounds, evidence)):
         return
     first, heartbeats = rounds[0], evidence.raft_from(leader.leader, name)
     # Only a capture at the leader shows this server's responses. Elsewhere, one lost heartbeat or a restart explains a
@@ -66,17 +71,17 @@ def is_ignored(name: ServerName, leader: ServerName, asked: Place, facts: Cluste
     return evidence.raft_from(leader).sustained_from(asked_ns, evidence.timing.following_ns) is not None
 
 
-def _latest_rounds(name: ServerName, leader: Leadership, facts: ClusterFacts) -> list[Place]:
-    """Return a server's latest unbroken series of vote requests against a leader, oldest first."""
-    rounds: list[Place] = []
-    for election in reversed(facts.elections):
-        is_earlier_series = rounds and rounds[-1].time_ns - election.place.time_ns > facts.timing.campaign_ns
-        if election.place < leader.first or is_earlier_series:
-            break
-        if election.candidate == name and election.term > leader.term:
-            rounds.append(election.place)
+def _series(name: ServerName, leader: Leadership, facts: ClusterFacts) -> list[list[Place]]:
+    """Return a server's unbroken series of vote requests against a leader, oldest first."""
+    elections = takewhile(lambda election: election.place >= leader.first, reversed(facts.elections))
+    rounds = [election.place for election in elections if election.candidate == name and election.term > leader.term]
     owed = max(_promotions_from_spare(name, facts), default=leader.first) if rounds else leader.first
-    return [place for place in reversed(rounds) if place >= owed]
+    series: list[list[Place]] = []
+    for place in (place for place in reversed(rounds) if place >= owed):
+        if not series or place.time_ns - series[-1][-1].time_ns > facts.timing.campaign_ns:
+            series.append([])
+        series[-1].append(place)
+    return series
 
 
 def _promotions_from_spare(name: ServerName, facts: ClusterFacts) -> Iterator[Place]:

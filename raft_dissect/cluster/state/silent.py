@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import cached_property
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
@@ -176,14 +175,8 @@ class _Server:
             found = [episode for gap in gaps if self._is_long(gap) and (episode := self._ignored(gap, quiet.since))]
             yield from found
             is_explained = any(quiet.until or not episode.ended for episode in found)
-            if quiet.since and not is_explained and (not quiet.until or self._roles_are_unchanged(quiet.since)):
+            if quiet.since and not is_explained:
                 yield from filter(None, [self._vanished(quiet.since)])
-
-    def _roles_are_unchanged(self, since: Place) -> bool:
-        """Whether the present leader and roles are known to have applied since an earlier packet."""
-        facts, leader = self._facts, self._facts.current_leader
-        is_changed = facts.unreadable_configuration or any(found.place > since for found in facts.configurations[-1:])
-        return leader is not None and leader.first < since and not (facts.estimated or is_changed)
 
     def _long_pauses(self, time_ns: int) -> Iterator[SilentPeriod]:
         """Yield the long gaps in the server's Raft traffic from `time_ns` on.
@@ -292,21 +285,31 @@ class _Server:
     def _vanished(self, last_sent: Place) -> Episode | None:
         """Return an episode if the server's Raft traffic stopped, and then its host's TCP keep-alives stopped too."""
         evidence, name, hung_ns = self._evidence, self._name, self._timing.hung_ns
-        if self._end.time_ns - last_sent.time_ns < thresholds.VANISHED_NS or not self._owes_packets(last_sent):
+        if self._end.time_ns - last_sent.time_ns < thresholds.VANISHED_NS:
             return None
         for gap in evidence.packets(name).gaps(last_sent.time_ns, last_sent.time_ns + hung_ns):
             until_ns = (gap.until or self._end).time_ns
             if gap.since is None or until_ns - gap.since.time_ns < thresholds.VANISHED_NS:
                 continue
+            # An outage that has ended stays one, even if it went on to cost the server its role.
+            due = Place(gap.since.time_ns + thresholds.VANISHED_NS, 0) if gap.until else self._end
+            if not self._owes_packets(last_sent, due):
+                continue
             meanwhile = gap.since.time_ns + hung_ns, until_ns - thresholds.TOGETHER_NS
             if evidence.is_traced(name) or evidence.packets_of_others([name]).within(*meanwhile):
                 return Episode(name, attempts("observer answered"), last_sent, last_sent, gap.until)
-            if gap.until is None:  # all hosts fell silent
-                return Episode(name, attempts(), last_sent, last_sent, None, "isolated")
+            if gap.until is None or not self._may_be_uncaptured(gap.since, gap.until):  # all hosts fell silent
+                return Episode(name, attempts(), last_sent, last_sent, gap.until, "isolated")
         return None
 
-    def _owes_packets(self, last_sent: Place) -> bool:
-        """Whether the capture would show packets from the server's host after its last Raft message."""
+    def _may_be_uncaptured(self, since: Place, until: Place) -> bool:
+        """Whether a total silence may be a pause of the capture, after which Raft continues without reconnecting."""
+        soon = until.time_ns, until.time_ns + self._timing.following_ns
+        has_reconnected = self._evidence.at_port(self._name, "accepted").within(*soon)
+        return since.file != until.file or bool(self._raft.within(*soon) and not has_reconnected)
+
+    def _owes_packets(self, last_sent: Place, due: Place) -> bool:
+        """Whether the capture would show packets from the server's host between its last Raft message and `due`."""
         evidence, name, timers, last_ns = self._evidence, self._name, self._timing, last_sent.time_ns
         ends = (
             end for link in evidence.links(name) for end in link.connections.ended(last_ns, last_ns + timers.hung_ns)
@@ -319,12 +322,11 @@ class _Server:
         # A switch may have flooded a single message from a connection that is otherwise not visible.
         was_steady = self._raft.within(last_ns - timers.following_ns, last_ns - thresholds.IN_FLIGHT_NS)
         has_keep_alive = self._facts.estimated or evidence.at_port(name, "served").last_until(self._end.time_ns)
-        return name != self._facts.vantage and bool(was_steady and (has_keep_alive or self._is_owed_heartbeats))
+        return name != self._facts.vantage and bool(was_steady and (has_keep_alive or self._is_owed_heartbeats(due)))
 
-    @cached_property
-    def _is_owed_heartbeats(self) -> bool:
+    def _is_owed_heartbeats(self, due: Place) -> bool:
         """Whether the server is a voter of the capturing leader, which tries to reach it unless it has no route."""
-        leader, members = self._facts.current_leader, quorum(self._facts, self._end)
+        leader, members = self._facts.acting_leader(due.time_ns), quorum(self._facts, due)
         is_at_leader = leader is not None and leader.leader == self._facts.vantage
         return is_at_leader and members.is_known and self._name in members.voters
 
