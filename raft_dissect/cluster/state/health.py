@@ -6,7 +6,15 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
-from raft_dissect.cluster.thresholds import GONE_NS, JUST_NOW_NS, RETRY_NS, STABLE_NS, STARTING_NS, TOGETHER_NS
+from raft_dissect.cluster.thresholds import (
+    GONE_NS,
+    IN_FLIGHT_NS,
+    JUST_NOW_NS,
+    RETRY_NS,
+    STABLE_NS,
+    STARTING_NS,
+    TOGETHER_NS,
+)
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -143,10 +151,19 @@ def is_unstable(facts: ClusterFacts, name: ServerName) -> bool:
     if facts.hosts:
         returns += [back for view in facts.hosts for peer, back in view.reopened if peer == name]
         return name in facts.hosts[0].disconnected or any(place > since for place in (*returns, *refusals))
-    is_repeated = any(
-        last > since and last.time_ns - before.time_ns < STARTING_NS for before, last in pairwise(returns)
-    )
+    starts = pairwise([*_late_appearance(facts, name), *returns])
+    is_repeated = any(last > since and last.time_ns - before.time_ns < STARTING_NS for before, last in starts)
     return is_repeated or any(place > (facts.last_seen(name) or since) for place in refusals)
+
+
+def _late_appearance(facts: ClusterFacts, name: ServerName) -> list[Place]:
+    """Return a server's first message if it was overdue: the capture may have begun at the very end of an outage."""
+    known = facts.server(name)
+    first = known.first_seen if known else None
+    leader = facts.leader_at(first) if first else None
+    if first is None or leader is None or facts.absences_of(name, leader.first, first):
+        return []
+    return [first] if first.time_ns - leader.first.time_ns > facts.timing.heartbeat_ns + IN_FLIGHT_NS else []
 
 
 def is_behind(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
