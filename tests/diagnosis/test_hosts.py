@@ -265,6 +265,10 @@ def test_a_cluster_with_one_voter_is_healthy_while_that_voter_serves(capture, fa
     assert state == "unknown" or record["may_fail"] == may_fail
 
 
+def test_a_spare_states_no_term_for_the_only_voter(capture):
+    assert run("report", capture(host(2, ("voter", "spare"), {}))).out.startswith("Leader: server node1. 1/1 voters")
+
+
 @pytest.mark.parametrize(
     ("at", "probes", "state"), [(1, {3: "timeout"}, "degraded"), (3, {}, "unknown"), (1, None, "unknown")]
 )

@@ -57,6 +57,8 @@ def _leadership(facts: ClusterFacts, condition: Condition, writer: Writer) -> st
     if facts.estimated:
         since = f" (since {writer.time(leader.first, 0)})" if leader != facts.leaders[0] else ""
         return f"Probable leader: server {writer.server(leader.leader)}{since}"
+    if not leader.term:  # a sole voter sends no message that would show it
+        return f"Leader: server {writer.server(leader.leader)}"
     began = any(election.term == leader.term and not election.pre_vote for election in facts.elections)
     since = f"{'since' if began else 'elected before'} {writer.time(leader.first, 0)}"
     return f"Leader: server {writer.server(leader.leader)} (term {leader.term}, {since})"
