@@ -114,9 +114,10 @@ def translated_sources(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
     """Yield a note if Raft traffic comes from addresses that belong to no known server."""
     never_seen = [known.name for known in facts.servers if known.first_seen is None]
     receivers = (known.name for known in facts.servers if never_seen and never_seen != [known.name])
-    links = [link for name in receivers for link in evidence.unattributed(name)]
-    if links:
-        sources = list(dict.fromkeys(host for link in links for host in evidence.hosts(link.sender)))
+    identified = {known.name for known in facts.servers if known.id is not None}
+    senders = {link.sender for name in receivers for link in evidence.unattributed(name)} - identified
+    if senders:
+        sources = sorted({host for sender in senders for host in evidence.hosts(sender)})
         yield Finding.of(
             severity="note",
             kind="translated_sources",
@@ -130,10 +131,10 @@ def translated_sources(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
         )
 
 
-def with_lost_leader(facts: ClusterFacts, finding: Finding) -> Finding:
-    """Add that a blocked link or a lost address hides the leader. If a peer is missing too, `peers.py` says so."""
+def with_lost_leader(facts: ClusterFacts, finding: Finding, missing: ServerName | None = None) -> Finding:
+    """Add that a fault hides the leader. If any peer but `missing` is missing too, `peers.py` says so."""
     name, gap = facts.vantage, next((gap for gap in facts.leader_unknown[-1:] if gap.last == facts.end), None)
-    has_other_loss = facts.still_missing - {name} or unresolved_members(facts)
+    has_other_loss = facts.still_missing - {name, missing} or unresolved_members(facts)
     if gap is None or finding.ended or name not in (None, *finding.servers) or has_other_loss:
         return finding
     text = f"No leader has been visible {seen_from(facts)} for {duration(gap.seconds)}. Other servers may have one."

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.network.reach import MAX_TIMES
 from raft_dissect.cluster.state.health import Health, health
 from raft_dissect.cluster.thresholds import STARTING_NS
+from raft_dissect.diagnosis.addresses import with_lost_leader
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import SAFE_REJOIN, impact_on, seconds_between, server, servers
 from raft_dissect.util.units import SECOND_NS, duration
@@ -47,7 +48,11 @@ def missing_servers(facts: ClusterFacts) -> Iterator[Finding]:
             groups.setdefault((absence.server, absence.kind, absence.ended is None), []).append(absence)
     if groups:
         found = health(facts)
-        yield from (_finding(facts, found, times) for times in groups.values())
+        # Stopped voters may have handed their roles over, so the lack of a leader is not proven.
+        is_unproven = found.state == "unknown" and found.members.is_known and found.members.lacking
+        for (name, _, _), times in groups.items():
+            finding = _finding(facts, found, times)
+            yield with_lost_leader(facts, finding, name) if is_unproven else finding
 
 
 def _has_other_finding(facts: ClusterFacts, absence: Absence) -> bool:

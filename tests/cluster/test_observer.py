@@ -103,6 +103,11 @@ def test_requests_to_a_silent_follower_are_not_taken_for_its_own_traffic():
     assert "translated_sources" not in {finding.kind for finding in report.findings}
 
 
+def test_a_sender_whose_id_is_known_is_not_called_unattributed():
+    report = analyze(next((TEST_DATA / "drills").glob("12115-*/at4.process.*")))
+    assert "translated_sources" not in {finding.kind for finding in report.findings}
+
+
 def test_a_silent_voter_is_not_counted_as_down():
     """Of two voters, the leader hands over and stops. The other one runs, but has nobody to send to."""
     report = run("report", str(next((TEST_DATA / "drills").glob("10640-*/at2.process.*")))).out
