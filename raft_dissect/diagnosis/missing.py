@@ -48,11 +48,15 @@ def missing_servers(facts: ClusterFacts) -> Iterator[Finding]:
             groups.setdefault((absence.server, absence.kind, absence.ended is None), []).append(absence)
     if groups:
         found = health(facts)
-        # Stopped voters may have handed their roles over, so the lack of a leader is not proven.
-        is_unproven = found.state == "unknown" and found.members.is_known and found.members.lacking
+        hides_leader = found.state == "unknown" and _is_only_listed(facts)
         for (name, _, _), times in groups.items():
             finding = _finding(facts, found, times)
-            yield with_lost_leader(facts, finding, name) if is_unproven else finding
+            yield with_lost_leader(facts, finding, name) if hides_leader else finding
+
+
+def _is_only_listed(facts: ClusterFacts) -> bool:
+    """Whether only a member list shows a cluster. Without the list, `peers.py` would say that no leader is visible."""
+    return facts.estimated and bool(facts.rosters) and not (facts.leaders or facts.hosts or facts.link_faults)
 
 
 def _has_other_finding(facts: ClusterFacts, absence: Absence) -> bool:
