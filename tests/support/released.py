@@ -33,6 +33,7 @@ WITH_FINDINGS = (
     PCAPS / "s7-stall-canon-0.18.1.pcap",
     PCAPS / "s8-reorder10-canon-0.18.1.pcap",
     TEST_DATA / "drills" / "0115-go-clear-5-loss-leader" / "at2.wire.pcap.gz",
+    TEST_DATA / "drills" / "0912-go-tls-3-second-address-follower" / "at3.process.whole.pcapng.gz",
     SITUATIONS / "all-disks-slow.pcap",
     SITUATIONS / "crash-loop.pcap",
     SITUATIONS / "cut-one-way.pcap",
