@@ -383,7 +383,8 @@ def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], ste
     cause = facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"
     if facts.hosts and cause in ("one_sender", "one_place"):  # our own capture has both directions
         return _LEADER_UNKNOWN["one_place"][0], "run `health` on the other voters"
-    return _LEADER_UNKNOWN[cause]
+    is_unanswered = cause == "one_sender" and any(absence.evidence == "isolated" for absence in facts.absences)
+    return _LEADER_UNKNOWN["one_place" if is_unanswered else cause]  # an absence means that responses would show
 
 
 def _left_out(facts: ClusterFacts, view: HostView) -> Step | None:

@@ -185,6 +185,7 @@ class Transport:
         if position + size <= direction.reassembly.acknowledged:
             self._report_lost_ack(direction, place)
             return
+        direction.activity.confirm_pause(place.time_ns)  # a later hole is data from before the capture, not a drop
         waits = direction.unacknowledged
         if waits is None:
             # In a capture without ACKs the timed segment may have been acknowledged long ago.

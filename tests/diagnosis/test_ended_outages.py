@@ -40,6 +40,27 @@ def test_an_unplugged_member_whose_own_capture_was_empty_meanwhile():
     assert (finding["kind"], finding["servers"][0], bool(finding["ended"])) == ("peers_down", "fd77::5", True)
 
 
+def test_a_firewall_that_shows_in_only_two_retransmissions():
+    """The capture at the leader began 9 s after the follower's port was blocked, and 14 s before it was opened."""
+    (finding,) = _alarms("ends-in-backoff")
+    assert (finding.kind, finding.servers[0], bool(finding.ended)) == ("server_unresponsive", "f52b::b", True)
+
+
+def test_a_former_leader_that_hung_before_the_capture_began():
+    (finding,) = _alarms("hung-before-capture")
+    assert (finding.kind, finding.servers[0], bool(finding.ended)) == ("silent_follower", "f185::a", True)
+
+
+def test_a_follower_that_had_no_route_to_its_leader():
+    (finding,) = diagnosed(35411, "at2.wire.whole").alarms
+    assert (finding["kind"], bool(finding["ended"])) == ("peers_down", True)
+
+
+def _alarms(name):
+    findings = analyze(TEST_DATA / "reported" / f"{name}.pcap.xz").findings
+    return [finding for finding in findings if finding.severity != "note"]
+
+
 def _encrypted(script):
     (facts,) = analyze(sealed(script.packets(), None, Sealing(TLS_1_3))).all_clusters
     return facts

@@ -32,3 +32,8 @@ def test_a_member_has_no_address_conflict_with_itself():
     """10.77.0.1 has moved to another host. The member's host keeps its second address, 10.77.0.101."""
     (conflict,) = diagnosed(25002, "at1.wire.whole").alarms
     assert "10.77.0.101" not in conflict["text"]
+
+
+def test_a_candidate_without_responses_is_not_told_to_capture_both_directions():
+    """Another host has its address. The capture holds the peers' ACKs."""
+    assert "capture on another server" in str(diagnosed(35137, "at1.process+wire.late").health)

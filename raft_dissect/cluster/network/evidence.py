@@ -77,6 +77,8 @@ class Evidence:
         self.sees_tls_hellos = observations.sees_tls_hellos
         self.sees_aborts = observations.sees_aborts
         self.since_ns = observations.since_ns
+        self.first_ns = observations.first_ns
+        """The time of the first TCP segment."""
         self.has_start = observations.forgotten_ns <= observations.first_ns
         """Whether the start of the capture is still remembered."""
         self.has_drops = bool(observations.drops.edges)

@@ -87,8 +87,24 @@ def _from_silence(
     yield [
         *(episode for episode in unreached if not episode.attempts),
         *_at_doubtful_address(name, outages, facts.rebindings, evidence),
-        *(found for found in unanswered if not _is_undelivered(found, outages, evidence)),
+        *(kept for found in unanswered if (kept := _with_delivery(found, outages, facts, evidence))),
     ]
+
+
+def _with_delivery(
+    episode: Episode, outages: Sequence[Outage], facts: ClusterFacts, evidence: Evidence
+) -> Episode | None:
+    """Qualify a silence in which packets were lost. It stands without a cause until a link's fault explains it."""
+    if not _is_undelivered(episode, outages, evidence):
+        return episode
+    faults = (fault for fault in facts.link_faults if episode.server in (fault.sender, fault.receiver))
+    if any(episode.overlaps(fault.place, fault.ended or evidence.end) for fault in faults):
+        return None
+    if all(outage.receiver == episode.server for outage in outages):
+        return episode._replace(attempts=episode.attempts - {"link answered"})
+    # Its own packets were lost, so the fault may be on either side.
+    is_peer = facts.vantage not in (None, episode.server)
+    return episode._replace(attempts=attempts(), evidence="isolated") if is_peer else None
 
 
 def _layered(
@@ -189,12 +205,16 @@ def _unreached(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Itera
 
 
 def _is_between_rounds(name: ServerName, gap: SilentPeriod, facts: ClusterFacts) -> bool:
-    """Whether a server's last message was a vote request, and its next one is not due yet."""
-    asked = next((election.place for election in reversed(facts.elections) if election.candidate == name), None)
-    if asked is None or facts.end is None or gap.until is not None:
+    """Whether a silence follows a vote request, and ends with the next one or before that is due.
+
+    It may last for two rounds, because the election timeout is underestimated under load.
+    """
+    until, rounds = gap.until or facts.end, [found.place for found in facts.elections if found.candidate == name]
+    if until is None or (asked := max((place for place in rounds if place < until), default=None)) is None:
         return False
-    is_last = (facts.last_seen(name) or asked).time_ns - asked.time_ns <= thresholds.IN_FLIGHT_NS
-    return is_last and facts.end.time_ns - asked.time_ns < facts.timing.campaign_ns
+    last_ns = (facts.last_seen(name) or asked).time_ns
+    is_campaigning = until in rounds if gap.until else last_ns - asked.time_ns <= thresholds.IN_FLIGHT_NS
+    return is_campaigning and until.time_ns - asked.time_ns < facts.timing.election_ns
 
 
 def _is_pause(gap: SilentPeriod, outage: Outage, evidence: Evidence) -> bool:

@@ -40,7 +40,7 @@ def _unled(
         return
     if _installs_snapshots(name, first, facts):
         return  # heartbeats wait behind a long transfer
-    if _is_addressed(name, facts, evidence) and not is_ignored(name, leader.leader, first, facts, evidence):
+    if _is_addressed(name, facts, evidence) and not _is_former_voter(name, leader.leader, rounds, facts, evidence):
         # TCP keeps sending only while data is acknowledged. The heartbeats then merely wait behind that data.
         is_delivered = heartbeats.sustained_from(first.time_ns, evidence.timing.following_ns) is not None
         episode = Episode(name, attempts("raft answered", "observer answered"), first, first, ended, "campaign")
@@ -57,6 +57,16 @@ def _reached_again(name: ServerName, leader: Leadership, rounds: Sequence[Place]
     if sent is None or not thresholds.TOGETHER_NS < sent.time_ns - rounds[-1].time_ns <= evidence.timing.campaign_ns:
         return None
     return sent if evidence.raft_from(name, leader.leader).first_from(sent.time_ns) else None
+
+
+def _is_former_voter(
+    name: ServerName, leader: ServerName, rounds: Sequence[Place], facts: ClusterFacts, evidence: Evidence
+) -> bool:
+    """Whether a series was ignored from its start. After a restart, the first response is lost on an old connection."""
+    first, second = rounds[0], rounds[:2][-1]
+    period = first.time_ns, second.time_ns + thresholds.TOGETHER_NS
+    asked = (first, second) if evidence.at_port(name, "accepted", leader).within(*period) else (first,)
+    return any(is_ignored(name, leader, place, facts, evidence) for place in asked)
 
 
 def is_ignored(name: ServerName, leader: ServerName, asked: Place, facts: ClusterFacts, evidence: Evidence) -> bool:

@@ -196,9 +196,16 @@ def _is_up(outage: Outage, evidence: Evidence) -> bool:
         return not _is_recovery(seen, failed_ns, outage)
     # A single retransmission belongs to an outage that began before the capture, or while it dropped packets.
     first = outage.failures[0]
-    is_older = first.kind == "unacknowledged" and first.times == 1
+    is_older = (first.kind == "unacknowledged" and first.times == 1) or _is_in_backoff(first, evidence)
     dropped = evidence.drops.last_until(first.place.time_ns)
     return is_older and packets.within(dropped.time_ns if dropped else 0, first.place.time_ns) is not None
+
+
+def _is_in_backoff(failure: Unreached, evidence: Evidence) -> bool:
+    """Whether a Raft link first shows in retransmissions so far apart that several must have preceded the capture."""
+    first_ns, sent = failure.place.time_ns, evidence.raft_from(failure.sender, failure.receiver)
+    is_rare = failure.last.time_ns - first_ns >= thresholds.RETRY_NS * max(failure.times - 1, 1)
+    return failure.kind == "unacknowledged" and is_rare and sent.first_from(0) == failure.place
 
 
 def _is_recovery(seen: Place, failed_ns: int, outage: Outage) -> bool:
@@ -240,7 +247,7 @@ def _is_blocked(outage: Outage, others: Sequence[Outage], losses: Sequence[LinkF
     """Whether so much was lost that neither random loss nor a wait for the receiver's window explains it."""
     until, connects = outage.ended or evidence.end, outage.of_kind("unanswered")
     is_given_up = connects == outage.failures and not _is_mutual(outage, others)
-    if (outage.ended or is_given_up) and _failed_attempts(outage) < thresholds.MIN_REFUSALS:
+    if (outage.ended or is_given_up) and not _failed_repeatedly(outage, evidence):
         return False
     is_abandoned = outage.ended and not connects and not any(failure.ended for failure in outage.failures)
     if is_abandoned and evidence.drops.within(outage.first.time_ns, until.time_ns):
@@ -298,9 +305,10 @@ def _attempts(failures: Iterable[Unreached]) -> int:
     return sum(failure.times for failure in failures)
 
 
-def _failed_attempts(outage: Outage) -> int:
-    """Count the attempts, except for each last retransmission that was acknowledged."""
-    return sum(failure.times - (failure.ended is not None) for failure in outage.failures)
+def _failed_repeatedly(outage: Outage, evidence: Evidence) -> bool:
+    """Whether several attempts failed. A last retransmission that was acknowledged does not count."""
+    failed = sum(failure.times - (failure.ended is not None) for failure in outage.failures)
+    return failed >= thresholds.MIN_REFUSALS or _is_in_backoff(outage.failures[0], evidence)
 
 
 def _is_mutual(outage: Outage, others: Iterable[Outage]) -> bool:
@@ -340,9 +348,6 @@ def _has_other_losses(outage: Outage, others: Iterable[Outage], evidence: Eviden
 def _raft_flows(outage: Outage, evidence: Evidence) -> bool:
     """Whether Raft traffic was delivered throughout, so that only other connections failed."""
     flows, first_ns = _proof_of_delivery(outage.sender, outage.receiver, evidence), outage.first.time_ns
-    response = evidence.raft_from(outage.receiver, outage.sender).first_from(first_ns)
-    if outage.ended and response and response >= outage.ended:
-        return False  # a stream that was first seen in a retransmission counts as active until it resumes
     until_ns = min(
         outage.last.time_ns + _SUSTAINED_NS, evidence.end.time_ns - max(_SUSTAINED_NS, evidence.timing.pause_ns)
     )

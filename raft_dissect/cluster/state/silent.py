@@ -193,15 +193,22 @@ class _Server:
     def _is_long(self, gap: SilentPeriod) -> bool:
         """Whether a pause is too long for a running server. One that has ended may have been a wait for an election."""
         if gap.since is None:
-            return gap.until is None
+            return gap.until is None or (self._evidence.has_start and self._wakes_at(gap.until))
         least_ns = self._timing.following_ns if gap.until is None else self._timing.campaign_ns
         return (gap.until or self._end).time_ns - gap.since.time_ns >= least_ns
+
+    def _wakes_at(self, first: Place) -> bool:
+        """Whether the server's first payload is late, and shows work. A lone packet may be a retransmission."""
+        if first.time_ns - self._evidence.first_ns < self._timing.campaign_ns:
+            return False
+        soon = first.time_ns + 1, first.time_ns + thresholds.TOGETHER_NS
+        return bool(self._raft.last_until(first.time_ns) or self._delivery.working.within(*soon))
 
     def _ignored(self, gap: SilentPeriod, last_sent: Place | None) -> Episode | None:
         """Return an episode if a request arrived in a gap; `last_sent` is the server's last Raft message before it."""
         stalled = self._unanswered_handshake(gap)
         shown = min(filter(None, (self._unanswered_raft(gap), stalled)), default=None)
-        if shown is None:
+        if shown is None or (gap.until and not self._is_long(SilentPeriod(gap.since or shown, gap.until))):
             return None
         was_following = last_sent is not None and last_sent == gap.since and self._was_addressed_around(last_sent)
         episode = self._delivery.episode(shown, gap.since if gap.since and was_following else shown, gap.until)
