@@ -21,6 +21,8 @@ METADATA_FILES = ("metadata1", "metadata2")
 INFO, CLUSTER, JOIN = "info.yaml", "cluster.yaml", "join"
 
 _METADATA = struct.Struct("<4Q")
+_MISTYPED = re.compile(r"(?m)^- \w(?:(?:(?!:\s).)*\n +|[^\n{\[]*\n\t+)\w+: ")
+"""Errors from editing by hand: an item's first key lacks its colon, or its second is indented with a tab."""
 _NOT_YAML = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 """Characters that YAML forbids."""
 UNCLUSTERED = Member("1", "voter", 1)
@@ -70,6 +72,8 @@ def read_yaml(name: str, file: IO[bytes], size: int) -> MemberFile:
     if _NOT_YAML.search(text) and not text.startswith("\ufffd"):  # UTF-16 is valid, and starts with a byte order mark
         return MemberFile(damage="is not valid YAML")
     text = re.sub(r"(?m)^(?:---|\[\]|null|\s*#.*)\s*$", "", text).strip("\n")
+    if _MISTYPED.search(text):
+        return MemberFile(damage="is not valid YAML")
     if name == INFO and not text.strip():
         return MemberFile(damage="is empty")
     try:

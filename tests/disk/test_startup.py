@@ -140,6 +140,21 @@ def test_yaml_is_called_damaged_only_if_it_is_certainly_invalid(tmp_path, conten
     assert read(tmp_path, member() | {"cluster.yaml": content}).will_start is will_start
 
 
+@pytest.mark.parametrize(
+    ("content", "is_invalid"),
+    [
+        (b"- Address 10.0.0.1:9000\n  ID: 1\n", True),
+        (b"- Address:10.0.0.1:9000\n  ID: 1\n", True),
+        (b"- Address: 10.0.0.1:9000\n\tID: 1\n", True),
+        (b"- Address:\n    10.0.0.1:9000\n  ID: 1\n", False),
+        (b"- {Address: '10.0.0.1:9000',\n  ID: 1}\n", False),
+    ],
+)
+def test_a_typing_error_in_the_member_list_prevents_the_start(tmp_path, content, is_invalid):
+    """PyYAML rejects the same ones."""
+    assert (read(tmp_path, member() | {"cluster.yaml": content}).will_start is False) == is_invalid
+
+
 def test_after_any_repair_the_server_starts_with_a_prefix_of_its_log(tmp_path):
     chance, whole = random.Random(5), member() | snapshot(1, 8, 1, 2, 3) | snapshot(1, 13, 1, 2, 3)
     for first in (6, 11, 16):
