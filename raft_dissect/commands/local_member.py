@@ -111,6 +111,8 @@ def _stopped(options: argparse.Namespace) -> list[str]:
         if options.data_dir is None:
             return stopped_directories(options.port)
         folder = os.path.realpath(options.data_dir)
+        if not os.listdir(folder):
+            usage(f"{options.data_dir} is empty; if a member has lost its data, read `raft-dissect explain membership`")
         if read_small_files(folder).own is None:
             usage(f"{options.data_dir} is not the Raft directory of a member: it has no info.yaml, nor ../local.db")
     except OSError as error:

@@ -85,3 +85,9 @@ def test_a_stopped_member_is_found_by_its_directory_and_by_a_probe(cluster: GoCl
     assert code == 10
     # A follower proves the stop only if its own server is refused too.
     assert rows(record)["node3"] in (("voter", "down"), ("voter", "unresponsive"))
+
+
+def test_an_empty_data_directory_may_be_that_of_a_reinstalled_member(tmp_path: Path) -> None:
+    done = run("health", "--data-dir", str(tmp_path))
+    assert done.code == 2
+    assert "has lost its data" in done.err
