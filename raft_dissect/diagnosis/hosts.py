@@ -193,7 +193,7 @@ def _connections(facts: ClusterFacts, view: HostView, name: ServerName, own: Mem
         text = Description(f"is running, but does not listen on {own.address}", "it accepts no new connections")
         advice = Advice("check its log for the reason", f"A restart opens the socket again. {SAFE_RESTART}")
         yield _finding("no_listener", name, text, advice)
-    elif process.is_paused or view.is_outsider or lacks_address(facts, view):
+    elif process.is_paused or view.own_probe == "stalled" or view.is_outsider or lacks_address(facts, view):
         return
     elif any((fault.kind, fault.receiver, fault.ended) == ("mtu", name, None) for fault in facts.link_faults):
         return  # `large_packets_lost`

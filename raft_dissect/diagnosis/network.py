@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import Spans
+from raft_dissect.cluster.state.writes import least_round_trip
 from raft_dissect.diagnosis.findings import Advice, Description, Finding, last_unless_recurring
 from raft_dissect.diagnosis.visibility import is_seen
 from raft_dissect.diagnosis.words import seconds_between, server, servers
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 
 _MIN_FAILURES = 3
 """Fewer failed connection attempts are normal while a server starts."""
-MIN_RTT_SAMPLES = 10
+_MIN_RTT_SAMPLES = 10
 HIGH_MEDIAN_RTT_SECONDS = 0.1
 """Well above a delayed ACK, which takes 40 ms."""
 _HIGH_RTT_SECONDS = 0.2
@@ -147,13 +148,18 @@ def slow_network(facts: ClusterFacts) -> Iterator[Finding]:
     missing = {absence.server for absence in facts.absences if absence.kind != "down"}
     for path in facts.paths:
         spread = path.round_trip_seconds
-        if spread is None or spread.samples < MIN_RTT_SAMPLES:
+        if spread is None or not is_measured(spread):
             continue
         had_outage = not missing.isdisjoint((path.sender, path.receiver))
         if spread.p50 >= HIGH_MEDIAN_RTT_SECONDS:  # the start is unknown, so cite the latest message
             yield high_round_trip(path.sender, path.receiver, spread, facts.last_seen(path.sender) or path.place)
         elif spread.p95 >= _HIGH_RTT_SECONDS and not had_outage:
             yield high_round_trip(path.sender, path.receiver, spread, path.place)._replace(severity="note")
+
+
+def is_measured(round_trips: Spread) -> bool:
+    """Whether there are enough samples. The slower a path is, the fewer it yields, so a few suffice if all are high."""
+    return round_trips.samples >= _MIN_RTT_SAMPLES or least_round_trip(round_trips) >= HIGH_MEDIAN_RTT_SECONDS
 
 
 def high_round_trip(sender: ServerName, receiver: ServerName, seconds: Spread, place: Place) -> Finding:

@@ -12,6 +12,7 @@ from raft_dissect.cluster.state.hosts import (
     is_sending,
     is_unreachable,
     lacks_address,
+    leads_alone,
     may_be_electing,
     voters_of,
 )
@@ -99,10 +100,17 @@ def _failed_probes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     since_ns = view.place.time_ns - _ROUND_NS
     returned = {absence.server for absence in facts.absences if absence.ended and absence.ended.time_ns > since_ns}
     for name, probe in view.probes:
-        # A host behind NAT need not reach its own address.
-        is_known = name in inspected or (name == view.server and probe.outcome != "stalled")
+        is_known = name in inspected or (name == view.server and not _is_own_fault(facts, view))
         if probe.outcome != "responded" and not (is_known or (name in returned and is_sending(facts, name))):
             yield _failed_probe(facts, view, name, probe)
+
+
+def _is_own_fault(facts: ClusterFacts, view: HostView) -> bool:
+    """Whether a failed probe of the local server counts. A host behind NAT need not reach its own address.
+
+    A sole voter's application connects to that address, and no follower shows that it works.
+    """
+    return view.own_probe == "stalled" or (bool(view.facts.has_address) and leads_alone(facts, view))
 
 
 def _past_refusals(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
@@ -130,7 +138,8 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
         advice = Advice(f"find the MAC addresses {listed(rival.macs)} with `ip link`")
         return _warning("probe_failed", [view.server], Description(summary), advice)
     if found.leader is None and len({*voters} - {*failed}) < majority(len(voters)):
-        doubt = "" if found.state == "no_leader" else " unless only this member is cut off"
+        otherwise = "only this member is cut off" if len(failed) == len(peers) else "the network is partitioned"
+        doubt = "" if found.state == "no_leader" else f" unless {otherwise}"
         summary = f"{_origin(view)} gets no response from {servers(failed)}, so quorum is lost{doubt}"
         action = f"check the host{'s' * (len(failed) > 1)} of {servers(failed)}, then this member's link and firewall"
         return _warning("probe_failed", [view.server], Description(summary), Advice(action))
@@ -148,7 +157,8 @@ def _failed_probe(facts: ClusterFacts, view: HostView, name: ServerName, probe: 
         fault, detail = f"cannot be reached at {probe.address}, but sends from {source}", _UNREACHED[probe.outcome]
         action = "check whether its address has changed, and the firewalls on the path"
     elif probe.outcome in _UNREACHED:
-        fault, detail = f"cannot be reached from {_origin(view)}", _UNREACHED[probe.outcome]
+        origin = "its own host" if name == view.server else _origin(view)
+        fault, detail = f"cannot be reached from {origin}", _UNREACHED[probe.outcome]
         action = "check its host, its address and the firewalls on the path"
         if probe.outcome == "rejected":
             action = f"open port {split(probe.address)[1]} in the firewall on its host, or on the path to it"

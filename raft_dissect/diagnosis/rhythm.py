@@ -9,7 +9,7 @@ from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.campaigns import is_ignored
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
-from raft_dissect.diagnosis.network import HIGH_MEDIAN_RTT_SECONDS, MIN_RTT_SAMPLES, high_round_trip
+from raft_dissect.diagnosis.network import HIGH_MEDIAN_RTT_SECONDS, high_round_trip, is_measured
 from raft_dissect.diagnosis.words import seconds_between, server
 from raft_dissect.util.units import SECOND_NS, duration
 from raft_dissect.values import Place
@@ -34,7 +34,7 @@ def slow_encrypted_links(facts: ClusterFacts, evidence: Evidence) -> Iterator[Fi
         for peer in dict.fromkeys(link.receiver for link in evidence.links(known.name) if link.sender == known.name):
             spread = evidence.round_trips(known.name, peer)
             last = evidence.raft_from(known.name, peer).last_until(evidence.end.time_ns)
-            if not (spread and last and spread.samples >= MIN_RTT_SAMPLES):
+            if not (spread and last and is_measured(spread)):
                 continue
             # A bulk transfer waits in the queues that it fills itself, so only the minimum describes the path.
             is_loaded = any(backlog.follower == peer for backlog in facts.backlogs)

@@ -67,6 +67,7 @@ _DOUBTS = {
     "no_client": "{server} has no client connection to it, while all other voters send statements",
     "loss": "the members repeatedly retransmitted segments in the last {}",
     "contended": "most attempts to write fail with `database is locked`",
+    "distant": "every commit waits for a round-trip time of {}",
     "behind": "{server} has been lagging for at least {}",
 }
 """Maps each kind of `WriteDoubt` to its description."""
@@ -224,7 +225,7 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         steps = tuple(step._replace(fault="") if step.fault == reason else step for step in steps)  # say it once
         warnings = [lost for view in facts.hosts if (lost := _probed_quorum(facts, view))]
         return known._replace(reason=reason, next_step=_joined((*steps, *warnings[:1])) or advice)
-    if not steps and (unsure := _unsure(facts, found, known, found.leader.leader)) is not None:
+    if not steps and (unsure := _unsure(facts, found, known, found.leader.leader, findings)) is not None:
         return unsure
     if found.state == "unknown" and found.members.lacking:
         reason = _why_followers_are_unknown(facts, found.leader.leader, found.members)
@@ -240,9 +241,13 @@ def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, is_healthy: boo
     """Return what does not change the state of a cluster with a leader, but may be what the operator looks for."""
     if not is_healthy:
         return [step.text for step in [unaccounted_members(facts)] if step is not None]
+    steps = (*map(refusing_outsiders, facts.hosts), *just_back(facts, findings))
+    return [*_slow_followers(facts), *_slow_path(findings), *(step.text for step in steps if step is not None)]
+
+
+def _slow_path(findings: Sequence[Finding]) -> list[str]:
     slow = [finding for finding in findings if (finding.kind, finding.severity) == ("slow_network", "warning")]
-    steps = (*(Step(finding.summary, finding.action) for finding in slow[:1]), *map(refusing_outsiders, facts.hosts))
-    return [*_slow_followers(facts), *(step.text for step in (*steps, *just_back(facts, findings)) if step is not None)]
+    return [Step(finding.summary, finding.action).text for finding in slow[:1]]
 
 
 def _slow_followers(facts: ClusterFacts) -> list[str]:
@@ -277,7 +282,9 @@ def _probed_quorum(facts: ClusterFacts, view: HostView) -> Step | None:
     return Step("its host reaches no other member", "check its link and firewall, and then the others")
 
 
-def _unsure(facts: ClusterFacts, found: Health, known: Condition, leader: ServerName) -> Condition | None:
+def _unsure(
+    facts: ClusterFacts, found: Health, known: Condition, leader: ServerName, findings: Sequence[Finding]
+) -> Condition | None:
     """Return the condition of a cluster that has a leader and no known fault; None if it is healthy."""
     follower = _inspected_follower(facts, known)
     subject = f"{server(leader)} is leader"
@@ -294,6 +301,7 @@ def _unsure(facts: ClusterFacts, found: Health, known: Condition, leader: Server
             state="unknown", reason=f"{subject}, but {doubt.fault}", next_step=doubt.action, has_doubts=True
         )
     if follower is not None and found.state == "unknown":
+        known = known._replace(remarks=(*known.remarks, *_slow_path(findings)))
         reason = f"{'' if known.remarks else 'no fault found: '}{subject}; {_sight_of_others(facts.hosts[0], known)}"
         return known._replace(reason=reason, next_step=capture_at(facts, found))
     return None
@@ -337,6 +345,8 @@ def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> S
         return Step(fault, f"check the log of the application on {suspect}, and run `health` there")
     if doubt.kind == "contended":
         return Step(fault, "find the busiest writers with `sql --top`, in a capture from `health --write`")
+    if doubt.kind == "distant":
+        return Step(fault, "check the network between the members, and their logs for timeouts")
     if doubt.kind == "loss":
         return Step(fault, "check the network for packet loss; capture for longer")
     if doubt.kind == "idle":

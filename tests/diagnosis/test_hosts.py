@@ -298,6 +298,34 @@ def test_a_host_that_reaches_nobody_blames_no_peer(capture):
     assert [(finding["kind"], finding["servers"]) for finding in report["findings"]] == [("probe_failed", ["10.0.0.3"])]
 
 
+def test_a_member_that_reaches_a_standby_is_not_the_only_one_cut_off(capture):
+    facts = host(3, (*THREE, "standby"), probes={1: "unreachable", 2: "timeout"})
+    assert "quorum is lost unless the network is partitioned" in run("health", capture(facts)).out
+
+
+@pytest.mark.parametrize("probes", [None, {1: "unreachable"}])
+def test_a_sole_voter_without_its_address_is_not_healthy(capture, probes):
+    record = health(capture(host(1, ("voter",), probes, has_address=False)))
+    assert (record["state"], record["findings"]) == ("degraded", ["address_missing"])
+
+
+@pytest.mark.parametrize(("probes", "peers"), [({}, ()), (None, (address(1),))])
+def test_a_sole_voter_that_reaches_its_translated_address_is_healthy(capture, probes, peers):
+    facts = host(1, ("voter",), probes, has_address=False, process=RUNNING._replace(peers=peers))
+    assert health(capture(facts))["state"] == "healthy"
+
+
+def test_a_sole_voter_that_its_own_firewall_blocks_is_not_healthy(capture):
+    record = health(capture(host(1, ("voter",), {1: "timeout"})))
+    assert record["state"] == "degraded"
+    assert "cannot be reached from its own host" in record["next_step"]
+
+
+def test_a_server_that_ignores_its_own_probe_is_not_sent_to_the_firewalls(capture):
+    facts = host(1, probes={1: "stalled"}, process=RUNNING._replace(is_contacted=False))
+    assert health(capture(facts))["findings"] == ["probe_failed"]
+
+
 def test_a_member_that_reaches_no_quorum_says_so_and_starts_with_the_missing_hosts(capture):
     line = run("health", capture(host(3, probes={1: "unreachable", 2: "refused"}))).out
     assert "no response from servers node1 and node2, so quorum is lost unless only this member is cut off" in line

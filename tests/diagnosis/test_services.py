@@ -1,4 +1,4 @@
-"""Raft is sound, but the service is not. The captures are from `health --write`  on real leaders."""
+"""Raft is sound, but the service is not. The captures are from `health --write` on real members."""
 
 import lzma
 import os
@@ -51,6 +51,24 @@ def test_a_few_seconds_on_lossy_links_are_not_healthy():
     record = health(SERVICES / "lossy-links.pcapng.xz")
     assert record["state"] == "unknown"
     assert "packet loss" in record["next_step"]
+
+
+def test_a_leader_whose_commits_wait_half_a_second_for_the_network_is_not_healthy():
+    """All links delay packets by 250 ms each way. The followers log "Transaction timed out"."""
+    record = health(SERVICES / "slow-links.leader.pcapng.xz")
+    assert record["state"] == "unknown"
+    assert "round-trip time of 50" in record["reason"]
+
+
+def test_a_follower_names_its_slow_link_after_a_few_heartbeats():
+    line = run("health", str(SERVICES / "slow-links.follower.pcapng.xz")).out
+    assert "round-trip time from server node2 to server node1 is high" in line
+    assert "no fault found" not in line
+
+
+def test_the_start_of_the_check_is_not_given_as_the_start_of_the_outage():
+    """At a spare. The only voter was killed 26 s earlier."""
+    assert run("health", str(SERVICES / "sole-voter-down.pcapng.xz")).out.startswith("no leader: ")
 
 
 def test_loss_that_is_proven_on_one_link_blames_neither_end():

@@ -7,7 +7,7 @@ from raft_dissect.cluster.facts.servers import ServerName
 from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Member, Place
-from raft_dissect.values.host import HostFacts, Probe
+from raft_dissect.values.host import HostFacts, Probe, ProbeOutcome
 
 
 class ListedServer(NamedTuple):
@@ -80,10 +80,15 @@ class HostView(NamedTuple):
         return () if self.facts.process is None else self.facts.process.slow_appends_ms
 
     @property
+    def own_probe(self) -> ProbeOutcome | None:
+        """The outcome of the probe of the local server's address; None if there was none."""
+        return next((probe.outcome for name, probe in self.probes if name == self.server), None)
+
+    @property
     def is_listening(self) -> bool:
         """Whether the local server listens on its address. If it listens elsewhere, a probe rules out a proxy."""
         process = self.facts.process
-        is_refused = any(name == self.server and probe.outcome == "refused" for name, probe in self.probes)
+        is_refused = self.own_probe == "refused"
         return process is not None and process.is_listening and not (process.other_listeners and is_refused)
 
     @property

@@ -222,7 +222,17 @@ class WriteDoubt(NamedTuple):
     """A sign that the latest writes do not go well. One sample suffices, so it does not prove a fault."""
 
     kind: Literal[
-        "slow", "unanswered", "failing", "dropped", "incomplete", "idle", "no_client", "behind", "loss", "contended"
+        "slow",
+        "unanswered",
+        "failing",
+        "dropped",
+        "incomplete",
+        "idle",
+        "no_client",
+        "behind",
+        "loss",
+        "contended",
+        "distant",
     ]
     seconds: float
     """How long a write took, how long it has been waiting, or how long writes have been failing.
@@ -232,7 +242,7 @@ class WriteDoubt(NamedTuple):
     With `idle`, the log of LXD or Incus has not been written for this long. With `no_client`, `server` has had no
     client connection for this long, while all other members sent statements. With `behind`, `server` has been seen to
     lack many entries for this long. With `loss`, several segments were lost within this time. With `contended`, most
-    writes find the database locked, and this is 0.
+    writes find the database locked, and this is 0. With `distant`, this is the round-trip time that commits wait for.
     """
     server: ServerName | None = None
     """The server that the doubt is about, unless that is the leader."""

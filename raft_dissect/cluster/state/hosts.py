@@ -83,9 +83,24 @@ def has_leader(facts: ClusterFacts, view: HostView) -> bool:
 
 def lacks_address(facts: ClusterFacts, view: HostView) -> bool:
     """Whether a server's address is missing from its host, and nothing suggests that it is translated."""
-    host, process = view.facts, view.facts.process
-    is_reached = process is not None and (process.is_contacted or has_leader(facts, view))
-    return host.has_address is False and (host.is_bound_to_address or not is_reached)
+    return view.facts.has_address is False and (view.facts.is_bound_to_address or not _is_reached(facts, view))
+
+
+def _is_reached(facts: ClusterFacts, view: HostView) -> bool:
+    """Whether connections reach a host's server. A sole voter leads even if none does."""
+    process = view.facts.process
+    if process is None:
+        return False
+    if not leads_alone(facts, view):
+        return process.is_contacted or has_leader(facts, view)
+    return view.own_probe == "responded" or bool(process.peers)  # its application dials its address too
+
+
+def leads_alone(facts: ClusterFacts, view: HostView) -> bool:
+    """Whether a host's server is the only voter, and no other member sends it Raft messages."""
+    return voters_of(facts) == [view.server] and not any(
+        is_sending(facts, name) for name, _ in facts.listed if name != view.server
+    )
 
 
 def has_responding_quorum(facts: ClusterFacts, view: HostView) -> bool:
@@ -125,7 +140,7 @@ def is_blocked(facts: ClusterFacts, view: HostView) -> bool:
     process = view.facts.process
     if process is None or process.is_out_of_files or not (view.attempts.failing and view.accepts_connections):
         return False
-    is_hung = any(name == view.server and probe.outcome == "stalled" for name, probe in view.probes)
+    is_hung = view.own_probe == "stalled"
     is_settled = view.place.time_ns - process.started_ns >= facts.timing.reconnect_ns
     return is_settled and not is_hung and not (process.is_contacted and has_leader(facts, view))
 

@@ -30,8 +30,10 @@ if TYPE_CHECKING:
     from raft_dissect.observed.client_activity import ServerActivity
     from raft_dissect.observed.slow_writes import SlowRun
     from raft_dissect.tls.estimates.links import EncryptedLink
+    from raft_dissect.util.percentiles import Spread
 
 _MIN_SAMPLES = 10
+_FEW_SAMPLES = 3
 _LOSSY_SECONDS = 3
 """Losses in so many different seconds are more than one burst."""
 _CONTENDED = 50
@@ -169,6 +171,24 @@ def _round_trip(leader: ServerName, follower: ServerName, facts: ClusterFacts, e
     return next((pair.ack_seconds.min for pair in pairs if pair.ack_seconds), measured.min if measured else 0.0)
 
 
+def least_round_trip(measured: Spread | None) -> float:
+    """Return the shortest round-trip time in seconds; 0 if there are so few samples that one stall may explain it."""
+    return measured.min if measured is not None and measured.samples >= _FEW_SAMPLES else 0.0
+
+
+def _distant(leader: ServerName, evidence: Evidence) -> dict[ServerName, float]:
+    """Return the round-trip seconds of the followers for which the network alone makes a write slow.
+
+    The limit is 0.31 s, and grows with the timers of a cluster that is set up for a slow network.
+    """
+    followers = {link.receiver for link in evidence.links(leader) if link.sender == leader}
+    seconds = {
+        name: sum(least_round_trip(evidence.round_trips(*ends)) for ends in ((leader, name), (name, leader)))
+        for name in followers
+    }
+    return {name: least for name, least in seconds.items() if least * 1e9 >= evidence.timing.pause_ns / 4}
+
+
 def _slow_stores(
     leader: ServerName, follower: ServerName, runs: Iterable[SlowRun], round_trip: float
 ) -> Iterator[SlowStores]:
@@ -204,6 +224,8 @@ def _doubts(facts: ClusterFacts, evidence: Evidence) -> Iterator[WriteDoubt]:
         if end_ns - since_ns >= LONG_NS and not evidence.drops.within(since_ns, end_ns):
             yield WriteDoubt("unanswered", (end_ns - since_ns) / 1e9)
     yield from _slow(leader, activities, facts, evidence)
+    if (distant := _distant(leader, evidence)) and stalls_commits(facts, leader, distant, evidence.end):
+        yield WriteDoubt("distant", min(distant.values()))
     yield from (WriteDoubt("contended", 0.0) for clients in activities if _is_contended(clients, end_ns))
     for since_ns in sorted(waiting.values()):
         if evidence.drops.within(since_ns, end_ns):
