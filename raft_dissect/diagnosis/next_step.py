@@ -11,6 +11,7 @@ from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 from raft_dissect.diagnosis.missing import rejection_before
 from raft_dissect.diagnosis.probes import leave_loopback
 from raft_dissect.diagnosis.words import bring_back, server, servers
+from raft_dissect.util.references import joined
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -74,8 +75,18 @@ def remarks(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) ->
     ]
     missing = tuple(absence for absence in facts.absences if absence.server in rest and absence.is_current)
     inferred = _faults(facts, members._replace(missing=missing, behind=()), lasting, findings)
-    steps = (*(Step(finding.summary, finding.action) for finding in direct), *inferred)
-    return tuple(dict.fromkeys(step.text for step in steps))
+    return tuple(dict.fromkeys(step.text for step in (*_grouped(direct), *inferred)))
+
+
+def _grouped(findings: Sequence[Finding]) -> Iterator[Step]:
+    """Yield a step for each finding, but only one for the failed probes that have the same outcome and advice."""
+    groups: dict[object, list[Finding]] = {}
+    for number, finding in enumerate(findings):
+        key = (finding.detail, finding.action) if finding.kind == "probe_failed" and finding.detail else number
+        groups.setdefault(key, []).append(finding)
+    for first, *others in groups.values():
+        also = f" (likewise {servers([other.servers[0] for other in others])})" if others else ""
+        yield Step(joined("", (first.summary, also)), first.action)
 
 
 def just_back(facts: ClusterFacts, findings: Sequence[Finding]) -> Iterator[Step]:

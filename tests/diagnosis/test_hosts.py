@@ -326,6 +326,13 @@ def test_a_server_that_ignores_its_own_probe_is_not_sent_to_the_firewalls(captur
     assert health(capture(facts))["findings"] == ["probe_failed"]
 
 
+def test_spares_that_have_left_share_one_clause(capture):
+    facts = host(1, (*THREE, "spare", "spare", "spare"), probes=dict.fromkeys((4, 5, 6), "unreachable"))
+    line = run("health", capture(facts, LEADING)).out
+    assert "server node4 cannot be reached from server node1 (likewise servers node5 and node6)" in line
+    assert line.count("remove this spare") == 1
+
+
 def test_a_member_that_reaches_no_quorum_says_so_and_starts_with_the_missing_hosts(capture):
     line = run("health", capture(host(3, probes={1: "unreachable", 2: "refused"}))).out
     assert "no response from servers node1 and node2, so quorum is lost unless only this member is cut off" in line
