@@ -18,6 +18,7 @@ cdef class ServerActivity:
     cdef public list quick
     cdef public object runs
     cdef public list sessions
+    cdef public object stalls
     cdef public object waits
     cdef public long long writes
     cdef public Activity written

@@ -178,6 +178,7 @@ class ServerActivity:
         "quick",
         "runs",
         "sessions",
+        "stalls",
         "waits",
         "writes",
         "written",
@@ -200,6 +201,8 @@ class ServerActivity:
         self.written = Activity()
         self.latencies: deque[int] = deque(maxlen=_SAMPLES)
         """Latencies of the most recent writes, in nanoseconds."""
+        self.stalls: deque[tuple[int, int]] = deque(maxlen=MAX_RUNS)
+        """The request and response times of the most recent slow writes."""
         self.failing: dict[Fault, FailureRun] = {}
         """The ongoing failure runs, which the next failure may extend."""
         self.runs: deque[FailureRun] = deque(maxlen=MAX_RUNS)

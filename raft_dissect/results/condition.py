@@ -68,9 +68,19 @@ _DOUBTS = {
     "loss": "the members repeatedly retransmitted segments in the last {}",
     "contended": "most attempts to write fail with `database is locked`",
     "distant": "every commit waits for a round-trip time of {}",
+    "stalling": "several recent writes stalled for up to {}",
     "behind": "{server} has been lagging for at least {}",
 }
 """Maps each kind of `WriteDoubt` to its description."""
+_CHECKS = {
+    "no_client": "check the log of the application on {server}, and run `health` there",
+    "contended": "find the busiest writers with `sql --top`, in a capture from `health --write`",
+    "distant": "check the network between the members, and their logs for timeouts",
+    "stalling": "check the voters' I/O and CPU load, and the size and frequency of their snapshots",
+    "loss": "check the network for packet loss; capture for longer",
+    "idle": "check the daemon's log on {server}, unless `cluster.offline_threshold` is raised",
+}
+"""The next step for the doubts that have one of their own."""
 
 
 class Condition(NamedTuple):
@@ -341,16 +351,8 @@ def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> S
     suspect = server(leader if doubt.server is None else doubt.server)
     template = "one write took {}" if doubt.kind == "slow" and not doubt.is_repeated else _DOUBTS[doubt.kind]
     fault = template.format(duration(doubt.seconds), server=suspect)
-    if doubt.kind == "no_client":
-        return Step(fault, f"check the log of the application on {suspect}, and run `health` there")
-    if doubt.kind == "contended":
-        return Step(fault, "find the busiest writers with `sql --top`, in a capture from `health --write`")
-    if doubt.kind == "distant":
-        return Step(fault, "check the network between the members, and their logs for timeouts")
-    if doubt.kind == "loss":
-        return Step(fault, "check the network for packet loss; capture for longer")
-    if doubt.kind == "idle":
-        return Step(fault, f"check the daemon's log on {suspect}, unless `cluster.offline_threshold` is raised")
+    if doubt.kind in _CHECKS:
+        return Step(fault, _CHECKS[doubt.kind].format(server=suspect))
     slow = [name for name, run in current_slow_stores(facts).items() if run.is_repeated]
     if doubt.server is None and (slow or doubt.is_repeated):
         slow.append(leader)  # the followers hide the leader's own disk
@@ -391,10 +393,21 @@ def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], ste
     if len(facts.hosts) == 1 and (step := _left_out(facts, facts.hosts[0])) is not None:
         return step.fault, step.action
     cause = facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"
+    if cause == "begun_midway" and (pause := _pause(facts)):
+        return pause, "capture for longer"
     if facts.hosts and cause in ("one_sender", "one_place"):  # our own capture has both directions
         return _LEADER_UNKNOWN["one_place"][0], "run `health` on the other voters"
     is_unanswered = cause == "one_sender" and any(absence.evidence == "isolated" for absence in facts.absences)
     return _LEADER_UNKNOWN["one_place" if is_unanswered else cause]  # an absence means that responses would show
+
+
+def _pause(facts: ClusterFacts) -> str:
+    """Describe a silence of the last leader, which gives its followers nothing to answer; empty if there is none."""
+    last = max(facts.leaders, key=lambda leadership: leadership.last, default=None)
+    silent_ns = facts.end.time_ns - last.last.time_ns if last and facts.end else 0
+    if last is None or silent_ns < facts.timing.pause_ns:
+        return ""
+    return f"no heartbeat from the last leader ({server(last.leader)}) has been seen for {duration(silent_ns / 1e9)}"
 
 
 def _left_out(facts: ClusterFacts, view: HostView) -> Step | None:
@@ -429,6 +442,6 @@ def _why_followers_are_unknown(facts: ClusterFacts, leader: ServerName, members:
     if facts.vantage == leader and members.is_known and members.unseen:
         return f"{server(leader)} is leader, but the capture shows no Raft response from {servers(members.unseen)}"
     if not followers:
-        return f"{server(leader)} is leader, but no follower is visible"
+        return _pause(facts) or f"{server(leader)} is leader, but no follower is visible"
     visible = "one follower" if len(followers) == 1 else f"{len(followers)} followers"
     return f"{server(leader)} is leader, but the capture shows only {visible} ({servers(followers)})"

@@ -7,7 +7,7 @@ from raft_dissect.util cimport octets
 from raft_dissect.observed.client_activity cimport ServerActivity, Session
 
 cdef bint COMPILED
-cdef long long _LONG_WAIT, _LONG_NS, _MEMBERS_POLL_NS
+cdef long long _LONG_WAIT, _SLOW_NS, _LONG_NS, _MEMBERS_POLL_NS
 cdef Py_ssize_t _MAX_TEXT, _HEAD, _TYPE_AT, _ROWS_AT, _MAX_PREPARED, _SCHEMA_AT
 cdef int _OPEN, _PREPARE, _EXEC, _QUERY, _EXEC_SQL, _FAILURE, _DB, _STMT, _RESULT, _ROWS
 cdef int _S, _OTHER, _WRITE, _BEGIN, _BEGIN_LOCKED, _COMMIT, _ROLLBACK

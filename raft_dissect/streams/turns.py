@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from raft_dissect.observed import client_activity
+from raft_dissect.observed import client_activity, slow_writes
 from raft_dissect.observed.client_activity import REQUEST_TYPES, ClientActivity, Refusal, Session, may_be_equal
 from raft_dissect.util import octets
 from raft_dissect.values import ClientWait
@@ -25,7 +25,7 @@ COMPILED = not __file__.endswith(".py")
 # These module-level names are C constants in the compiled build.
 _LONG_WAIT = 100_000_000
 """Initial threshold for a long wait, in nanoseconds."""
-_LONG_NS, _MAX_TEXT = client_activity.LONG_NS, client_activity.MAX_TEXT
+_SLOW_NS, _LONG_NS, _MAX_TEXT = slow_writes.SLOW_NS, client_activity.LONG_NS, client_activity.MAX_TEXT
 _HEAD, _TYPE_AT = 8, 4
 _OPEN, _PREPARE = REQUEST_TYPES["OPEN"], REQUEST_TYPES["PREPARE"]
 _EXEC, _QUERY = REQUEST_TYPES["EXEC"], REQUEST_TYPES["QUERY"]
@@ -286,6 +286,8 @@ class ClientTurns:
                 server.writes += 1
                 server.written.note(direction.last_ns, direction.last_frame, direction.last_file)
                 server.latencies.append(direction.last_ns - session.asked_ns)
+                if direction.last_ns - session.asked_ns >= _SLOW_NS:
+                    server.stalls.append((session.asked_ns, direction.last_ns))
         if is_notable:
             self.activity.changed_ns = direction.last_ns
         return is_notable

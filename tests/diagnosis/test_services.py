@@ -71,6 +71,20 @@ def test_the_start_of_the_check_is_not_given_as_the_start_of_the_outage():
     assert run("health", str(SERVICES / "sole-voter-down.pcapng.xz")).out.startswith("no leader: ")
 
 
+def test_writes_that_stall_now_and_then_are_not_healthy():
+    """Every member keeps writing snapshots of 300 MB. The client measured a median of 11 ms, and at most 439 ms."""
+    record = health(SERVICES / "large-snapshots.pcapng.xz")
+    assert record["state"] == "unknown"
+    assert "stalled for up to 43" in record["reason"]
+
+
+@pytest.mark.parametrize("follower", [2, 3])
+def test_a_follower_says_that_the_heartbeats_have_paused(follower):
+    """The leader's file system is frozen for 3 s at a time."""
+    record = health(SERVICES / f"frozen-leader.at{follower}.pcapng.xz")
+    assert record["reason"].startswith("no heartbeat from the last leader (server 10.77.0.1)")
+
+
 def test_loss_that_is_proven_on_one_link_blames_neither_end():
     record = health(SERVICES / "lossy-links.proven.pcapng.xz")
     assert record["state"] == "degraded"

@@ -87,13 +87,32 @@ def with_estimated_writes(facts: ClusterFacts, evidence: Evidence, links: Iterab
 
 
 def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
-    """Add a `write_doubt` if an inspected follower is slow, expected writes do not take place, or links are lossy."""
+    """Add a `write_doubt` if an inspected follower is slow, writes stall or do not take place, or links are lossy."""
     if facts.current_leader is None:
         return facts
     leader = facts.current_leader.leader
     own = _of_follower(facts, evidence, facts.hosts[0].server) if len(facts.hosts) == 1 else None
     missed = (_of_host(facts, evidence, view, leader) for view in facts.hosts)
-    return facts._replace(write_doubt=own or facts.write_doubt or next(filter(None, missed), _losses(evidence)))
+    doubts = own, facts.write_doubt, *missed, _losses(evidence), _stalls(leader, facts, evidence)
+    return facts._replace(write_doubt=next(filter(None, doubts), None))
+
+
+def _stalls(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
+    """Return a doubt if separate writes have stalled recently, even though the latest ones were fast."""
+    least_ns = SLOW_NS + _network_seconds(leader, facts, evidence) * 1e9
+    stalls = (stall for name, clients in evidence.clients if name == leader for stall in clients.stalls)
+    recent = [
+        (first, last) for first, last in stalls if last - first >= least_ns and _is_current(last, evidence.end.time_ns)
+    ]
+    if not recent or recent[-1][0] < recent[0][1]:  # one stall delays all writes in flight
+        return None
+    return WriteDoubt("stalling", max(last - first for first, last in recent) / 1e9)
+
+
+def _network_seconds(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> float:
+    """Return how much the network may add to a leader's write."""
+    followers = (pair.follower for pair in facts.replication if pair.leader == leader)
+    return max((_round_trip(leader, name, facts, evidence) for name in followers), default=0)
 
 
 def _losses(evidence: Evidence) -> WriteDoubt | None:
@@ -256,8 +275,7 @@ def _slow(
         yield WriteDoubt("slow", min(run.mean_seconds for run in slow.values()), is_repeated=is_repeated)
     for clients in activities:
         if clients.latencies and clients.latencies[-1] >= SLOW_NS and _is_current(clients.written.last_ns, end_ns):
-            followers = (pair.follower for pair in facts.replication if pair.leader == leader)
-            network = max((_round_trip(leader, name, facts, evidence) for name in followers), default=0)
+            network = _network_seconds(leader, facts, evidence)
             are_slow = [latency - network * 1e9 >= SLOW_NS for latency in [*clients.latencies][-_REPEATED:]]
             if are_slow[-1]:
                 yield WriteDoubt("slow", clients.latencies[-1] / 1e9, is_repeated=sum(are_slow) == _REPEATED)
