@@ -66,12 +66,21 @@ def _is_deposed(facts: ClusterFacts, name: ServerName, since: Place) -> bool:
     return changed or any(gap.last > since for gap in facts.leaderless)
 
 
+def _committing_ns(facts: ClusterFacts, clients: ServerActivity, run: FailureRun) -> int:
+    """Return for how much of a lock's time its holder was waiting for the server, rather than the reverse."""
+    last_ns = run.latest.place.time_ns
+    waits = [(stall.begun.time_ns, (stall.ended or stall.last).time_ns) for stall in facts.commit_stalls]
+    holders = (session for session, request in clients.open_writes() if request == run.latest.holder)
+    waits += [(session.asked_ns, last_ns) for session in holders if session.is_waiting]
+    return sum(max(min(until_ns, last_ns) - max(since_ns, last_ns - run.held_ns), 0) for since_ns, until_ns in waits)
+
+
 def _held_lock(
     facts: ClusterFacts, evidence: Evidence, name: ServerName, clients: ServerActivity, run: FailureRun
 ) -> Finding | None:
     latest, holder, end = run.latest, run.latest.holder, evidence.end
     is_held = run.released is None and _is_held(clients, holder)
-    if run.held_ns < FAILING_NS:
+    if run.held_ns - _committing_ns(facts, clients, run) < FAILING_NS:
         return None
     commit = facts.last_commit
     is_written = holder is None and commit is not None and commit.time_ns > latest.place.time_ns - FAILING_NS

@@ -21,6 +21,7 @@ from raft_dissect.cluster.facts.network import PathFact, Rebinding, Traffic, Unr
 from raft_dissect.cluster.facts.replication import (
     Backlog,
     CatchUp,
+    CommitStall,
     ReplicationFact,
     Silence,
     SlowStores,
@@ -119,6 +120,7 @@ class ClusterFacts(NamedTuple):
     """The servers to which an established leader began to replicate, as after a promotion, with its first request."""
     unreadable_configuration: tuple[int, Place] | None = None
     """The highest log index with a configuration that could not be read, and its packet."""
+    commit_stalls: tuple[CommitStall, ...] = ()
 
     @property
     def former_names(self) -> set[ServerName]:

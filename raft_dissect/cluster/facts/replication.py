@@ -218,6 +218,24 @@ class SlowStores(NamedTuple):
     """False if a single stall can have delayed all of them."""
 
 
+class CommitStall(NamedTuple):
+    """A period in which a leader sent heartbeats, but did not commit the entries that it had appended."""
+
+    leader: ServerName
+    log_index: int
+    """The first uncommitted entry."""
+    begun: Place
+    place: Place
+    """The first heartbeat that shows the stall."""
+    last: Place
+    ended: Place | None
+    """The next commit, or the end of the leadership; None if the stall continues."""
+    acknowledged: tuple[ServerName, ...]
+    """The followers that had persisted the entry a heartbeat interval before `last`."""
+    awaited: tuple[ServerName, ...]
+    """The followers that had responded only with a shorter log."""
+
+
 class WriteDoubt(NamedTuple):
     """A sign that the latest writes do not go well. One sample suffices, so it does not prove a fault."""
 

@@ -27,6 +27,7 @@ cdef class LeaderLog:
     cdef readonly object end
     cdef readonly object majority
     cdef readonly object commit_index
+    cdef readonly object stalls
     cdef Py_ssize_t _mask
     cdef long long[::1] _times
     cdef long long[::1] _sizes
@@ -36,6 +37,7 @@ cdef class LeaderLog:
     cdef long long _count
     cdef long long _done
     cdef long long _sent_ns
+    cdef long long _waiting_ns
     cdef long long _sum
     cdef object _ids
     cdef Py_ssize_t _follower_count
@@ -47,6 +49,8 @@ cdef class LeaderLog:
 
     @cython.locals(changed=bint)
     cpdef sent(self, index, term, commit, words, long long time_ns, long long frame, long file)
+
+    cdef _wait(self, term, commit, bint is_heartbeat, long long time_ns, long long frame, long file)
 
     @cython.locals(slot=Py_ssize_t, count="long long")
     cdef _extend(self, words, long long time_ns)

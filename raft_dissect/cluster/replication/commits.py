@@ -5,6 +5,7 @@ from __future__ import annotations
 from array import array
 from typing import TYPE_CHECKING, cast
 
+from raft_dissect.cluster.replication.stalls import CommitStalls
 from raft_dissect.util.percentiles import Histogram
 from raft_dissect.util.quorum import majority
 from raft_dissect.values import Place
@@ -23,6 +24,7 @@ _FIRST_CAPACITY = 64
 _MAX_CAPACITY = 65536
 """Maximum number of entries per leader whose send times and sizes are retained. The oldest are overwritten."""
 _MAX_CONFIGURATIONS = 64
+_STALL_NS = 500_000_000
 _NO_VOTERS: frozenset[int] = frozenset()
 
 
@@ -103,6 +105,7 @@ class LeaderLog:
         "_sum",
         "_times",
         "_voting",
+        "_waiting_ns",
         "at_least",
         "at_most",
         "commit_index",
@@ -112,6 +115,7 @@ class LeaderLog:
         "holding",
         "leader",
         "majority",
+        "stalls",
         "term",
         "voters",
     )
@@ -131,6 +135,8 @@ class LeaderLog:
         self._times = _column(_FIRST_CAPACITY)
         self._acknowledged = _column(_FIRST_CAPACITY)  # when each entry reached a majority; 0 if unknown
         self._sizes = _column(_FIRST_CAPACITY)
+        self.stalls: CommitStalls | None = None
+        """None until a commit has stalled."""
         self.begin(0)
 
     def begin(self, term: int) -> None:
@@ -147,6 +153,7 @@ class LeaderLog:
         self._count = 0
         self._done = 0  # number of the last entry known to be committed
         self._sent_ns = 0  # when the last message was sent
+        self._waiting_ns = 0  # since when the commit index has stayed behind an entry of this term
         self._own = -1
         """The first entry of this term.
 
@@ -167,6 +174,11 @@ class LeaderLog:
         if changed:
             self._committed(commit, time_ns)
             self.commit_index = commit
+            if self.stalls is not None:
+                self.stalls.committed(self._waiting_ns, Place(time_ns, frame, file))
+            self._waiting_ns = 0
+        if index > commit or (words and index + len(words) > commit):
+            self._wait(words[-1][0] if words else term, commit, not words, time_ns, frame, file)
         self._sent_ns = time_ns
         if index > self.end:
             changed = True
@@ -185,6 +197,19 @@ class LeaderLog:
                 changed = True
         if changed and self.commit_index >= self.decisions.awaited:
             self.decisions.settle(self, Place(time_ns, frame, file))
+
+    def _wait(self, term: int, commit: int, is_heartbeat: bool, time_ns: int, frame: int, file: int) -> None:
+        """Record a request that reaches beyond its commit index, and ends with an entry from `term`.
+
+        An entry of an earlier term may wait indefinitely, and a commit index of 0 is one that is not known yet.
+        """
+        if term != self.term or commit != self.commit_index or not commit:
+            return
+        if not self._waiting_ns:
+            self._waiting_ns = time_ns
+        elif is_heartbeat and time_ns - self._waiting_ns >= _STALL_NS:
+            self.stalls = self.stalls or CommitStalls()
+            self.stalls.heartbeat(self, self._waiting_ns, Place(time_ns, frame, file))
 
     def _extend(self, words: Sequence[EntrySignature], time_ns: int) -> None:
         index = self.end

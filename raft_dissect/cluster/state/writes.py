@@ -23,7 +23,7 @@ from raft_dissect.values.host import HEARTBEAT_ROUND_SECONDS
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, CommitStall, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.replication.progress import Progress
@@ -43,7 +43,7 @@ _REPEATED = 4
 
 
 def with_writes(facts: ClusterFacts, evidence: Evidence, progresses: Sequence[Progress]) -> ClusterFacts:
-    """Return the facts with `last_commit`, `last_write`, `client_latencies`, `slow_stores` and `write_doubt`."""
+    """Return the facts with the last commit and write, their latencies and stalls, and `write_doubt`."""
     end_ns = evidence.end.time_ns
     commit_ns = max((progress.log.first_sent_ns(progress.log.commit_index) for progress in progresses), default=0)
     commit = Place(min(commit_ns, end_ns), 0) if commit_ns else None
@@ -61,8 +61,21 @@ def with_writes(facts: ClusterFacts, evidence: Evidence, progresses: Sequence[Pr
             pair = progress.leader.resolved.name, progress.follower.resolved.name
             stores += _slow_stores(*pair, progress.slow.runs, _round_trip(*pair, facts, evidence))
     facts = facts._replace(last_commit=commit, last_write=write, client_latencies=latencies, slow_stores=tuple(stores))
+    facts = facts._replace(commit_stalls=_commit_stalls(facts, evidence, progresses))
     doubts = chain(_doubts(facts, evidence), _lags(facts, evidence, progresses), _recent_drops(evidence))
     return facts._replace(write_doubt=next(doubts, None))
+
+
+def _commit_stalls(facts: ClusterFacts, evidence: Evidence, progresses: Sequence[Progress]) -> tuple[CommitStall, ...]:
+    """Return the stalls in chronological order. One continues only as long as heartbeats show it."""
+    logs = dict.fromkeys(progress.log for progress in progresses)
+    stalls = (stall for log in logs if log.stalls for stall in log.stalls.facts(log))
+    recent_ns = evidence.end.time_ns - facts.timing.following_ns
+    return tuple(
+        stall._replace(ended=stall.ended or stall.last) if stall.last.time_ns < recent_ns else stall
+        for stall in sorted(stalls, key=lambda stall: stall.begun)
+        if stall.last.time_ns >= evidence.since_ns
+    )
 
 
 def _lags(facts: ClusterFacts, evidence: Evidence, progresses: Sequence[Progress]) -> Iterator[WriteDoubt]:
@@ -241,6 +254,7 @@ def _doubts(facts: ClusterFacts, evidence: Evidence) -> Iterator[WriteDoubt]:
     waiting = {name: since_ns for name, since_ns in waits.items() if since_ns is not None}
     asked = [min(waiting.values())] if waiting and stalls_commits(facts, leader, waiting, evidence.end) else []
     asked += [since_ns for clients in activities for since_ns in _unanswered(clients)]
+    asked += [stall.begun.time_ns for stall in facts.commit_stalls if stall.ended is None]
     for since_ns in sorted((*asked, *_unanswered_in_tls(leader, evidence))):
         if end_ns - since_ns >= LONG_NS and not evidence.drops.within(since_ns, end_ns):
             yield WriteDoubt("unanswered", (end_ns - since_ns) / 1e9)

@@ -1,0 +1,65 @@
+"""The finding about a leader that keeps its followers, but cannot commit."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster.state.quorum import quorum
+from raft_dissect.cluster.thresholds import FAILING_NS
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
+from raft_dissect.diagnosis.words import seconds_between, server, servers
+from raft_dissect.util.units import duration
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from raft_dissect.cluster.facts import ClusterFacts, CommitStall, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
+
+
+def stalled_commits(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
+    """Report the long stalls of the commit index. A lost quorum has findings of its own."""
+    long = [stall for stall in facts.commit_stalls if stall.last.time_ns - stall.begun.time_ns >= FAILING_NS]
+    for stall in long[-MAX_SEPARATE_FINDINGS:]:
+        members = quorum(facts, stall.last)
+        followers = [
+            name for name in members.voters if name != stall.leader and _responds(name, stall, facts, evidence)
+        ]
+        acknowledged = [name for name in followers if name in stall.acknowledged]
+        awaited = [name for name in followers if name in stall.awaited]
+        if acknowledged and members.all_vote and members.shows_all and len(acknowledged) + 1 >= members.needed:
+            yield _finding(stall, f"{servers(acknowledged)} acknowledged it", [stall.leader])
+        elif len(followers) + 1 >= members.needed:
+            yield _finding(stall, f"{servers(awaited)} did not acknowledge it" if awaited else "", awaited)
+
+
+def _responds(name: ServerName, stall: CommitStall, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether a follower's responses reached the leader during a stall. Its own system calls do not show that."""
+    faults = (fault for fault in facts.link_faults if name in fault[:2] and fault.place <= stall.last)
+    if any((fault.ended or stall.last) >= stall.begun for fault in faults):
+        return False
+    if facts.absences_of(name, stall.begun, stall.last) or not (facts.sees_tcp or facts.vantage == stall.leader):
+        return False
+    return evidence.raft_from(name, stall.leader).within(stall.place.time_ns, stall.last.time_ns) is not None
+
+
+def _finding(stall: CommitStall, detail: str, suspects: list[ServerName]) -> Finding:
+    """`suspects` are the servers that provably had not persisted the entry."""
+    leader, wait = server(stall.leader), duration(seconds_between(stall.begun, stall.last))
+    verb = "could not" if stall.ended else "has been unable to"
+    action = f"run `sudo raft-dissect health` on {leader}, and check the voters' disks"
+    if suspects:
+        action = f"check the disk{'s' * (len(suspects) > 1)} of {servers(suspects)} with `iostat -x` and `df -h`"
+    return Finding.of(
+        severity="warning" if stall.ended else "problem",
+        kind="commits_stalled",
+        description=Description(
+            f"the leader ({leader}) {verb} commit entry {stall.log_index:,} for {wait}",
+            detail,
+            'A write keeps its lock until it is committed, so other writes fail with "database is locked".',
+        ),
+        advice=Advice(action, "A server that writes a large snapshot can delay its log for that long."),
+        servers=tuple(dict.fromkeys((*suspects, stall.leader))),
+        evidence=(stall.place, stall.last),
+        ended=stall.ended,
+    )

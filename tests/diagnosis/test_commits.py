@@ -1,0 +1,63 @@
+"""A leader that keeps its followers, but does not commit. Server 1 leads, and waits for entry 8."""
+
+import json
+
+import pytest
+
+from raft_dissect.capture.encoding import pcapng_file
+from tests.support.build.scripts import Script
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+
+def capture(folder, stored, stalled_seconds=10, entry_term=2):
+    """Ten seconds of heartbeats. `stored` has each follower's last index until the entry is committed."""
+    script = Script()
+    for time in range(0, 10_000, 500):
+        is_over = time >= stalled_seconds * 1000
+        fields = {"term": 2, "prev_log_term": entry_term, "prev_log_index": 8, "leader_commit": 7 + is_over}
+        script.at(time)
+        for follower, index in enumerate(stored, 2):
+            script.send(1, follower, "AppendEntries", fields).result(follower, 1, 2, 8 if is_over else index)
+    path = folder / "stall.pcapng"
+    path.write_bytes(b"".join(pcapng_file(script.packets(), 1)))
+    return str(path)
+
+
+def stalls(file):
+    report = json.loads(run("report", "--json", file).out)
+    return [finding for finding in report["findings"] if finding["kind"] == "commits_stalled"]
+
+
+@pytest.mark.parametrize(
+    ("stored", "advice"),
+    [
+        ((8, 8), "Check the disk of server 1 "),
+        ((7, 7), "Check the disks of servers 2 and 3 "),
+        ((8,), "Run `sudo raft-dissect health` on server 1,"),
+    ],
+)
+def test_a_stall_is_charged_to_the_servers_that_have_not_persisted_the_entry(tmp_path, stored, advice):
+    file = capture(tmp_path, stored)
+    (finding,) = stalls(file)
+    assert finding["advice"].startswith(advice)
+    assert run("health", file).code == 10
+
+
+def test_a_stall_stays_reported_after_the_commit(tmp_path):
+    file = capture(tmp_path, (8, 8), stalled_seconds=7)
+    (finding,) = stalls(file)
+    assert "could not commit entry 8 for 6.5 s" in finding["text"]
+    assert run("health", file).code == 0
+
+
+def test_an_entry_of_an_earlier_term_may_stay_uncommitted(tmp_path):
+    """Raft paper, section 5.4.2."""
+    assert run("health", capture(tmp_path, (8, 8), entry_term=1)).code == 0
+
+
+def test_a_write_that_waits_for_the_disks_is_not_taken_for_an_open_transaction():
+    """Each member writes a snapshot of 215 MB at 15 MB/s. The other clients get "database is locked"."""
+    line = run("health", str(TEST_DATA / "services/stalled-commit.pcapng.xz")).out
+    assert "commits have stalled: check the disk of server 10.77.0.1" in line
+    assert "transaction" not in line
