@@ -9,8 +9,9 @@ from raft_dissect.cluster.leadership.timeouts import C_RAFT
 from raft_dissect.cluster.network.evidence import Evidence, topology
 from raft_dissect.cluster.servers.directory import Directory, hosts_of
 from raft_dissect.cluster.state.conclusions import concluded
+from raft_dissect.cluster.state.host_doubts import with_host_doubts
 from raft_dissect.cluster.state.rosters import listed_servers
-from raft_dissect.cluster.state.writes import with_host_doubts, with_writes
+from raft_dissect.cluster.state.writes import with_writes
 from raft_dissect.cluster.timing import timing
 from raft_dissect.util.addresses import port_number
 from raft_dissect.util.units import SECOND_NS

@@ -8,13 +8,13 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.absences import absences
 from raft_dissect.cluster.state.addressing import rebindings, with_sought_members
 from raft_dissect.cluster.state.backlogs import backlogs, is_congested
+from raft_dissect.cluster.state.host_doubts import with_host_doubts
 from raft_dissect.cluster.state.host_views import host_views
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.links import link_faults, outages, responses_are_stuck, without_listen_overflows
 from raft_dissect.cluster.state.newcomers import newcomers
 from raft_dissect.cluster.state.observer import capture_point, observable_attempts
 from raft_dissect.cluster.state.rosters import with_inspected_roster, with_rosters
-from raft_dissect.cluster.state.writes import with_host_doubts
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -9,22 +9,18 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import SlowStores, WriteDoubt
 from raft_dissect.cluster.replication.facts import lags_without_requests
 from raft_dissect.cluster.state.backlogs import unproven_lag_seconds
-from raft_dissect.cluster.state.hosts import is_sending, voters_of
-from raft_dissect.cluster.state.losses import loss_rate
+from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.observer import is_blind
-from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
+from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.observed.client_activity import EXECUTING, LONG_NS
 from raft_dissect.observed.slow_writes import SLOW_NS
-from raft_dissect.util.addresses import split
 from raft_dissect.util.percentiles import median
 from raft_dissect.values import Place
-from raft_dissect.values.host import HEARTBEAT_ROUND_SECONDS
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, CommitStall, ServerName
-    from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.replication.progress import Progress
     from raft_dissect.observed.client_activity import ServerActivity
@@ -34,8 +30,6 @@ if TYPE_CHECKING:
 
 _MIN_SAMPLES = 10
 _FEW_SAMPLES = 3
-_LOSSY_SECONDS = 3
-"""Losses in so many different seconds are more than one burst."""
 _CONTENDED = 50
 """So many lock failures are more than the retries of the clients that one transaction delays."""
 _REPEATED = 4
@@ -99,43 +93,10 @@ def with_estimated_writes(facts: ClusterFacts, evidence: Evidence, links: Iterab
     return facts._replace(write_doubt=next(chain(_doubts(facts, evidence), _recent_drops(evidence)), None))
 
 
-def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
-    """Add a `write_doubt` if an inspected follower is slow, writes stall or do not take place, or links are lossy."""
-    if facts.current_leader is None:
-        return facts
-    leader = facts.current_leader.leader
-    own = _of_follower(facts, evidence, facts.hosts[0].server) if len(facts.hosts) == 1 else None
-    missed = (_of_host(facts, evidence, view, leader) for view in facts.hosts)
-    doubts = own, facts.write_doubt, *missed, _losses(evidence), _stalls(leader, facts, evidence)
-    return facts._replace(write_doubt=next(filter(None, doubts), None))
-
-
-def _stalls(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
-    """Return a doubt if separate writes have stalled recently, even though the latest ones were fast."""
-    least_ns = SLOW_NS + _network_seconds(leader, facts, evidence) * 1e9
-    stalls = (stall for name, clients in evidence.clients if name == leader for stall in clients.stalls)
-    recent = [
-        (first, last) for first, last in stalls if last - first >= least_ns and _is_current(last, evidence.end.time_ns)
-    ]
-    if not recent or recent[-1][0] < recent[0][1]:  # one stall delays all writes in flight
-        return None
-    return WriteDoubt("stalling", max(last - first for first, last in recent) / 1e9)
-
-
-def _network_seconds(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> float:
+def network_seconds(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> float:
     """Return how much the network may add to a leader's write."""
     followers = (pair.follower for pair in facts.replication if pair.leader == leader)
     return max((_round_trip(leader, name, facts, evidence) for name in followers), default=0)
-
-
-def _losses(evidence: Evidence) -> WriteDoubt | None:
-    """Return a doubt if all links together lose segments so often that a longer watch may prove packet loss."""
-    end_ns = evidence.end.time_ns
-    recent = range(end_ns - thresholds.STABLE_NS, end_ns)
-    losses = [loss for _, _, route in evidence.contacts for loss in route.losses if loss.place.time_ns in recent]
-    if loss_rate(losses, _LOSSY_SECONDS) is None:
-        return None
-    return WriteDoubt("loss", (end_ns - min(losses).place.time_ns) / 1e9)
 
 
 def current_slow_stores(facts: ClusterFacts) -> dict[ServerName, SlowStores]:
@@ -144,44 +105,7 @@ def current_slow_stores(facts: ClusterFacts) -> dict[ServerName, SlowStores]:
     if leader is None or end is None:
         return {}
     runs = (run for run in facts.slow_stores if run.leader == leader.leader and not run.is_over)
-    return {run.follower: run for run in runs if _is_current(run.last.time_ns, end.time_ns)}
-
-
-def _of_follower(facts: ClusterFacts, evidence: Evidence, name: ServerName | None) -> WriteDoubt | None:
-    """Judge a follower by its own writes, because it cannot see whether the others are faster."""
-    if name is not None and (run := current_slow_stores(facts).get(name)) is not None:
-        return WriteDoubt("slow", run.mean_seconds, name, run.is_repeated)
-    end_ns = evidence.end.time_ns
-    for pair in facts.replication:
-        since_ns = pair.behind_since_ns if pair.follower == name else None
-        if since_ns is not None and end_ns - since_ns >= LONG_NS and not evidence.drops.within(since_ns, end_ns):
-            return WriteDoubt("unanswered", (end_ns - since_ns) / 1e9, name)
-    return None
-
-
-def _of_host(facts: ClusterFacts, evidence: Evidence, view: HostView, leader: ServerName) -> WriteDoubt | None:
-    if view.slow_appends_ms:
-        return WriteDoubt("slow", view.slow_appends_ms[-1] / 1000, None if view.server == leader else view.server)
-    idle_seconds = view.facts.log_idle_seconds
-    if idle_seconds is not None:  # LXD or Incus
-        is_replica = view.server is not None and is_sending(facts, view.server) and not view.is_spare
-        is_written = facts.last_write is not None and facts.last_write >= view.first
-        is_idle = is_replica and idle_seconds > HEARTBEAT_ROUND_SECONDS and not is_written
-        return WriteDoubt("idle", idle_seconds) if is_idle else None
-    name = _without_client(facts, evidence, view, leader) if view.server == leader else None
-    return None if name is None else WriteDoubt("no_client", (evidence.end.time_ns - view.first.time_ns) / 1e9, name)
-
-
-def _without_client(facts: ClusterFacts, evidence: Evidence, view: HostView, leader: ServerName) -> ServerName | None:
-    """Return the only voter whose application does not use the database, if it has no connection but that of Raft."""
-    sessions = (session for name, clients in evidence.clients if name == leader for session in clients.sessions)
-    active = {session.stream.source.host for session in sessions if session.type in EXECUTING or session.prepared}
-    voters = voters_of(facts)
-    passive = [name for name in voters if active.isdisjoint(evidence.hosts(name))]
-    if len(voters) < USUAL_VOTERS or len(passive) != 1 or passive[0] == leader or not is_sending(facts, passive[0]):
-        return None
-    callers = () if view.facts.process is None else view.facts.process.callers
-    return passive[0] if sum(split(caller)[0] in evidence.hosts(passive[0]) for caller in callers) == 1 else None
+    return {run.follower: run for run in runs if is_recent(run.last.time_ns, end.time_ns)}
 
 
 def stalls_commits(facts: ClusterFacts, leader: ServerName, followers: Collection[ServerName], at: Place) -> bool:
@@ -290,14 +214,15 @@ def _slow(
         is_repeated = any(run.is_repeated for run in slow.values())
         yield WriteDoubt("slow", min(run.mean_seconds for run in slow.values()), is_repeated=is_repeated)
     for clients in activities:
-        if clients.latencies and clients.latencies[-1] >= SLOW_NS and _is_current(clients.written.last_ns, end_ns):
-            network = _network_seconds(leader, facts, evidence)
+        if clients.latencies and clients.latencies[-1] >= SLOW_NS and is_recent(clients.written.last_ns, end_ns):
+            network = network_seconds(leader, facts, evidence)
             are_slow = [latency - network * 1e9 >= SLOW_NS for latency in [*clients.latencies][-_REPEATED:]]
             if are_slow[-1]:
                 yield WriteDoubt("slow", clients.latencies[-1] / 1e9, is_repeated=sum(are_slow) == _REPEATED)
 
 
-def _is_current(time_ns: int, end_ns: int) -> bool:
+def is_recent(time_ns: int, end_ns: int) -> bool:
+    """Whether a write at `time_ns` still describes the cluster at `end_ns`."""
     return end_ns - time_ns <= thresholds.WRITING_NS
 
 
@@ -306,7 +231,7 @@ def _failing(clients: ServerActivity, facts: ClusterFacts, end_ns: int) -> Itera
     written_ns = max(clients.written.last_ns, facts.last_commit.time_ns if facts.last_commit else 0)
     for run in clients.failing.values():
         latest_ns = run.latest.place.time_ns
-        is_unresolved = written_ns < latest_ns and end_ns - written_ns >= LONG_NS and _is_current(latest_ns, end_ns)
+        is_unresolved = written_ns < latest_ns and end_ns - written_ns >= LONG_NS and is_recent(latest_ns, end_ns)
         holder = run.latest.holder
         is_released = holder is not None and all(request != holder for _, request in clients.open_writes())
         if (is_unresolved and not is_released) or (

@@ -1,0 +1,94 @@
+"""The doubts that only a check of the hosts raises. Unlike a finished capture, it can watch until they are settled."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.facts import WriteDoubt
+from raft_dissect.cluster.state.hosts import is_sending, voters_of
+from raft_dissect.cluster.state.losses import loss_rate
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+from raft_dissect.cluster.state.writes import current_slow_stores, is_recent, network_seconds
+from raft_dissect.observed.client_activity import EXECUTING, LONG_NS
+from raft_dissect.observed.slow_writes import SLOW_NS
+from raft_dissect.util.addresses import split
+from raft_dissect.values.host import HEARTBEAT_ROUND_SECONDS
+
+if TYPE_CHECKING:
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.cluster.facts.hosts import HostView
+    from raft_dissect.cluster.network.evidence import Evidence
+
+_LOSSY_SECONDS = 3
+"""Losses in so many different seconds are more than one burst."""
+
+
+def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
+    """Add a `write_doubt` if an inspected follower is slow, writes stall or do not take place, or links are lossy."""
+    if facts.current_leader is None:
+        return facts
+    leader = facts.current_leader.leader
+    own = _of_follower(facts, evidence, facts.hosts[0].server) if len(facts.hosts) == 1 else None
+    missed = (_of_host(facts, evidence, view, leader) for view in facts.hosts)
+    doubts = own, facts.write_doubt, *missed, _losses(evidence), _stalls(leader, facts, evidence)
+    return facts._replace(write_doubt=next(filter(None, doubts), None))
+
+
+def _stalls(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
+    """Return a doubt if separate writes have stalled recently, even though the latest ones were fast."""
+    least_ns = SLOW_NS + network_seconds(leader, facts, evidence) * 1e9
+    stalls = (stall for name, clients in evidence.clients if name == leader for stall in clients.stalls)
+    recent = [
+        (first, last) for first, last in stalls if last - first >= least_ns and is_recent(last, evidence.end.time_ns)
+    ]
+    if not recent or recent[-1][0] < recent[0][1]:  # one stall delays all writes in flight
+        return None
+    return WriteDoubt("stalling", max(last - first for first, last in recent) / 1e9)
+
+
+def _losses(evidence: Evidence) -> WriteDoubt | None:
+    """Return a doubt if all links together lose segments so often that a longer watch may prove packet loss."""
+    end_ns = evidence.end.time_ns
+    recent = range(end_ns - thresholds.STABLE_NS, end_ns)
+    losses = [loss for _, _, route in evidence.contacts for loss in route.losses if loss.place.time_ns in recent]
+    if loss_rate(losses, _LOSSY_SECONDS) is None:
+        return None
+    return WriteDoubt("loss", (end_ns - min(losses).place.time_ns) / 1e9)
+
+
+def _of_follower(facts: ClusterFacts, evidence: Evidence, name: ServerName | None) -> WriteDoubt | None:
+    """Judge a follower by its own writes, because it cannot see whether the others are faster."""
+    if name is not None and (run := current_slow_stores(facts).get(name)) is not None:
+        return WriteDoubt("slow", run.mean_seconds, name, run.is_repeated)
+    end_ns = evidence.end.time_ns
+    for pair in facts.replication:
+        since_ns = pair.behind_since_ns if pair.follower == name else None
+        if since_ns is not None and end_ns - since_ns >= LONG_NS and not evidence.drops.within(since_ns, end_ns):
+            return WriteDoubt("unanswered", (end_ns - since_ns) / 1e9, name)
+    return None
+
+
+def _of_host(facts: ClusterFacts, evidence: Evidence, view: HostView, leader: ServerName) -> WriteDoubt | None:
+    if view.slow_appends_ms:
+        return WriteDoubt("slow", view.slow_appends_ms[-1] / 1000, None if view.server == leader else view.server)
+    idle_seconds = view.facts.log_idle_seconds
+    if idle_seconds is not None:  # LXD or Incus
+        is_replica = view.server is not None and is_sending(facts, view.server) and not view.is_spare
+        is_written = facts.last_write is not None and facts.last_write >= view.first
+        is_idle = is_replica and idle_seconds > HEARTBEAT_ROUND_SECONDS and not is_written
+        return WriteDoubt("idle", idle_seconds) if is_idle else None
+    name = _without_client(facts, evidence, view, leader) if view.server == leader else None
+    return None if name is None else WriteDoubt("no_client", (evidence.end.time_ns - view.first.time_ns) / 1e9, name)
+
+
+def _without_client(facts: ClusterFacts, evidence: Evidence, view: HostView, leader: ServerName) -> ServerName | None:
+    """Return the only voter whose application does not use the database, if it has no connection but that of Raft."""
+    sessions = (session for name, clients in evidence.clients if name == leader for session in clients.sessions)
+    active = {session.stream.source.host for session in sessions if session.type in EXECUTING or session.prepared}
+    voters = voters_of(facts)
+    passive = [name for name in voters if active.isdisjoint(evidence.hosts(name))]
+    if len(voters) < USUAL_VOTERS or len(passive) != 1 or passive[0] == leader or not is_sending(facts, passive[0]):
+        return None
+    callers = () if view.facts.process is None else view.facts.process.callers
+    return passive[0] if sum(split(caller)[0] in evidence.hosts(passive[0]) for caller in callers) == 1 else None
