@@ -142,6 +142,8 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         max_open_files=facts.process.max_open_files,
         stalled_on=facts.process.stalled_on,
         slow_appends_ms=facts.process.slow_appends_ms,
+        load=facts.process.load,
+        snapshot_bytes=facts.process.snapshot_bytes,
     )
     return HostFacts(
         members=tuple(map(member, facts.members)),

@@ -20,6 +20,7 @@ from raft_dissect.disk.segments import NAME as SEGMENT_NAME
 from raft_dissect.disk.small_files import CLUSTER, JOIN, MemberFile
 from raft_dissect.disk.sources import read_directories, read_small_files, stored_configuration
 from raft_dissect.disk.startup import likely_library, newest_metadata, start
+from raft_dissect.host.load import recent_snapshot_bytes
 from raft_dissect.host.lxd_records import with_lxd_records
 from raft_dissect.host.probes import ip_addresses
 from raft_dissect.host.process import DiskWrites, aio_fault, disk_writes, inspect_process, write_latency_ms
@@ -150,7 +151,8 @@ def _stored_facts(target: Target) -> HostFacts:
         facts = facts._replace(members=target.members, own=own, configuration_index=None)
     if server is not None:
         with suppress(OSError, ValueError, IndexError):  # it has just exited
-            facts = facts._replace(process=inspect_process(server.pid, folder))
+            written = recent_snapshot_bytes(folder) if folder else 0
+            facts = facts._replace(process=inspect_process(server.pid, folder)._replace(snapshot_bytes=written))
     if folder is not None and server is not None and target.has_api and len(facts.members) > 1:
         facts = with_lxd_records(facts, folder)
     if folder is not None and server is None:

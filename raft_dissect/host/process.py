@@ -75,7 +75,7 @@ def appending(pid: int) -> list[tuple[str, str]]:
 
 def inspect_process(pid: int, folder: str | None) -> ServerProcess:
     """`folder` is the server's Raft directory. Raises OSError, ValueError or IndexError if the process exits."""
-    status = _status(pid)
+    status = status_of(pid)
     limit = re.search(r"^Max open files +(\d+)", Path(f"/proc/{pid}/limits").read_text(), re.MULTILINE)
     is_paused = status[0] == b"T" or _is_frozen(pid)
     stalled_on = [resource for resource, name in _PRESSURE_FILES.items() if _is_stalled(_cgroup_file(pid, name))]
@@ -93,7 +93,7 @@ def inspect_process(pid: int, folder: str | None) -> ServerProcess:
 def own_age_seconds() -> float:
     """Return the time since this process was created; 0 without /proc."""
     try:
-        return _age_ns(_status("self")) / SECOND_NS
+        return _age_ns(status_of("self")) / SECOND_NS
     except OSError:
         return 0
 
@@ -119,7 +119,8 @@ def write_latency_ms(samples: Sequence[DiskWrites]) -> int | None:
     return min(means[-2], mean(samples[0], samples[-1])) if is_valid else None
 
 
-def _status(pid: int | str) -> list[bytes]:
+def status_of(pid: int | str) -> list[bytes]:
+    """Return the fields of /proc/PID/stat that follow the name. Raises OSError."""
     return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
 
 
@@ -152,7 +153,7 @@ def _call_on(pid: int, thread: str, folder: str) -> str | None:
     with suppress(OSError, ValueError):
         task = Path(f"/proc/{pid}/task/{thread}")
         number, argument, *_ = (task / "syscall").read_text().split()
-        if _status(f"{pid}/task/{thread}")[0] != b"D":
+        if status_of(f"{pid}/task/{thread}")[0] != b"D":
             return None
         if number != _IO_SUBMIT.get(os.uname().machine):
             path = f"/proc/{pid}/root{os.readlink(f'/proc/{pid}/fd/{int(argument, 16)}')}"

@@ -12,6 +12,7 @@ import select
 import signal
 import socket
 import time
+from collections import deque
 from contextlib import suppress
 from functools import partial
 from importlib import import_module
@@ -21,6 +22,7 @@ from raft_dissect.capture.host_records import decode_facts, encode_facts
 from raft_dissect.capture.interfaces.namespaces import has_other_network, network_of
 from raft_dissect.capture.interfaces.privileges import drop_privileges
 from raft_dissect.host.inspection import inspections, with_addresses
+from raft_dissect.host.load import counters, load_between
 from raft_dissect.host.probes import Api, probe, resolve
 from raft_dissect.host.process import SlowAppends, appending
 
@@ -31,12 +33,15 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.detection.servers import LocalServer
     from raft_dissect.host.inspection import Target
+    from raft_dissect.host.load import Counters
     from raft_dissect.values.host import HostFacts
 
 _PAUSE_SECONDS = 2.0
 _SAMPLE_SECONDS = 0.1
 _FIRST_SECONDS = 5.0
 """How long to wait for the first facts of a running server. A hanging file system must not prevent the capture."""
+_LOAD_READINGS = 4
+"""The load is averaged over this many rounds."""
 _EXIT_SECONDS = 0.5
 _IMPORTED_LATER = ("_strptime", "encodings.idna", "ipaddress")
 """Modules that lookups and probes import lazily. They may be unreadable without root."""
@@ -103,18 +108,21 @@ def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None,
     # Our resolver speaks only for a server that shares our network and our hosts file.
     resolves = namespace is None and (pid is None or _shares_hosts_file(pid))
     api = Api() if target.has_api else None
+    readings = deque([counters(pid) if pid else None], maxlen=_LOAD_READINGS)
 
     def send(facts: HostFacts, server: LocalServer | None, *, is_first: bool) -> None:
         drop_privileges(user, is_loaded=True)
         facts = with_addresses(facts._replace(members=resolve(facts.members)) if resolves else facts, server)
         if is_first or not probes:
-            parent.sendall(encode_facts(facts) + b"\n")
+            parent.sendall(encode_facts(_with_load(facts, server, readings[0])) + b"\n")
         if probes:
-            parent.sendall(encode_facts(facts._replace(probes=probe(facts.members, api=api))) + b"\n")
+            facts = facts._replace(probes=probe(facts.members, api=api))
+            parent.sendall(encode_facts(_with_load(facts, server, readings[0])) + b"\n")
 
     appends = SlowAppends()
     with network_of(namespace):
         for number, (facts, server) in enumerate(inspections(target)):
+            readings.append(server and counters(server.pid))
             stalls = appends.milliseconds
             process = facts.process and facts.process._replace(slow_appends_ms=stalls)
             wait = partial(_wait_and_sample, appends, server)
@@ -123,6 +131,13 @@ def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None,
             enough = 2 if len(stalls) < 2 else math.inf
             if not _run_round(job, parent, wait) or wait([parent.fileno()], _PAUSE_SECONDS, enough):
                 return
+
+
+def _with_load(facts: HostFacts, server: LocalServer | None, since: Counters | None) -> HostFacts:
+    """Add the load up to this moment. The probe of a starved server takes seconds, and may end the watch."""
+    if server is None or facts.process is None:
+        return facts
+    return facts._replace(process=facts.process._replace(load=load_between(since, counters(server.pid))))
 
 
 def _wait_and_sample(

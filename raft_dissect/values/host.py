@@ -18,6 +18,7 @@ PROBE_MSS = 613
 It is small, so that a path that loses large packets does not make a peer look hung.
 """
 RECENT_SECONDS = 30
+SATURATED_PERCENT = 80
 SLOW_WRITE_MS = 500
 """A host's disk is slow if its writes keep taking this long."""
 HEARTBEAT_ROUND_SECONDS = 20
@@ -75,6 +76,17 @@ class NodeRecord(NamedTuple):
         return self.schema, self.extensions
 
 
+class Load(NamedTuple):
+    """What a server's process did in the last few seconds."""
+
+    running_percent: int = 0
+    """The CPU usage of its busiest thread."""
+    waiting_percent: int = 0
+    """The largest share of the time that one thread spent waiting for a CPU."""
+    major_faults: int = 0
+    """Its page faults per second that needed the disk."""
+
+
 class ServerProcess(NamedTuple):
     """The state of a running server."""
 
@@ -96,6 +108,10 @@ class ServerProcess(NamedTuple):
     """The resources for which its whole cgroup waited during most of the last ten seconds, or a thread for two."""
     slow_appends_ms: tuple[int, ...] = ()
     """Lower bounds for the recent system calls that blocked for long while they wrote its log, oldest first."""
+    load: Load | None = None
+    """None until it has been measured for a second."""
+    snapshot_bytes: int = 0
+    """The size of the snapshot that it wrote in the last `RECENT_SECONDS`, or is still writing."""
 
     @property
     def is_out_of_files(self) -> bool:
