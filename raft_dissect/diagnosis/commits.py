@@ -28,7 +28,7 @@ def stalled_commits(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding
         acknowledged = [name for name in followers if name in stall.acknowledged]
         awaited = [name for name in followers if name in stall.awaited]
         if acknowledged and members.all_vote and members.shows_all and len(acknowledged) + 1 >= members.needed:
-            yield _finding(stall, f"{servers(acknowledged)} acknowledged it", [stall.leader])
+            yield _finding(stall, "enough followers acknowledged it", [stall.leader])
         elif len(followers) + 1 >= members.needed:
             yield _finding(stall, f"{servers(awaited)} did not acknowledge it" if awaited else "", awaited)
 

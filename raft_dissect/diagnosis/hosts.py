@@ -20,8 +20,9 @@ if TYPE_CHECKING:
     from raft_dissect.diagnosis.findings import Severity
     from raft_dissect.values import Member
 
-_SEGMENT_BYTES = 8 << 20
+SEGMENT_BYTES = 8 << 20
 """A server allocates its log in files of this size."""
+FREE_SPACE = "free some space, but delete nothing in the data directory"
 _RUN_DISK = Advice("run `sudo raft-dissect disk` before you change anything")
 _AIO_FAULTS = {
     "unsupported": ("its kernel has no asynchronous I/O", "check whether it needs a kernel with CONFIG_AIO"),
@@ -87,11 +88,11 @@ def _storage(view: HostView, name: ServerName) -> Iterator[Finding]:
     if view.facts.is_read_only:
         text = Description("has a read-only data directory", "it cannot persist entries or votes")
         yield _finding("storage_unwritable", name, text, Advice("check the kernel log for disk errors"), "problem")
-    elif free_bytes is not None and free_bytes < _SEGMENT_BYTES:
+    elif free_bytes is not None and free_bytes < SEGMENT_BYTES:
         text = Description(
             "has a full disk", f"{free_bytes >> 10:,} KiB are free for its data directory, or no inode is"
         )
-        advice = Advice("free some space, but delete nothing in the data directory")
+        advice = Advice(FREE_SPACE)
         yield _finding("storage_unwritable", name, text, advice, "problem")
     elif (detail := _slow_disk(view)) is not None:
         advice = Advice("check the disk and its other users with `iostat -x`")
@@ -145,7 +146,8 @@ def _process(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
         yield _finding("process_stalled", name, text, Advice("resume it (SIGCONT), or its container"))
     elif process.stalled_on:
         text = Description(f"is stalled on {listed(process.stalled_on)}", "it has been waiting for seconds")
-        advice = Advice("check the load of its host, and the limits of its service")
+        suspect = "its disk and its file system" if process.stalled_on == ("I/O",) else "the load of its host"
+        advice = Advice(f"check {suspect}, and the limits of its service")
         yield _finding("process_stalled", name, text, advice)
     if process.is_out_of_files:
         text = Description(

@@ -150,7 +150,7 @@ KINDS: dict[str, Kind] = {
         "certificates",
         effects=("handshakes_aborted", *_UNREACHABLE_EFFECTS),
     ),
-    "probe_failed": _direct("a member does not respond to `health --probe`", "logs", "network", subject="absence"),
+    "probe_failed": _direct("a member fails probes or new clients' requests", "logs", "network", subject="absence"),
     "certificate_invalid": _direct(
         "a probed member's certificate is expired or not yet valid", "certificates", subject="certificate"
     ),
@@ -176,6 +176,7 @@ KINDS: dict[str, Kind] = {
     "writes_failing": Kind(
         "clients' writes keep failing because of the storage, or because they go to a server that is not the leader",
         None,
+        ("commits_stalled",),
         tracks_end=True,
         evidence_detector=writes.failing_writes,
         topics=("full-disk", "statements"),
@@ -285,7 +286,7 @@ KINDS: dict[str, Kind] = {
         _BLOCKED_LINK_EFFECTS,
         tracks_end=True,
         topics=("network",),
-        remedy=Step("receives no large packets", "check the MTU of the path to it"),
+        remedy=Step("does not acknowledge large segments", "check the MTU of the path to it, then stateful firewalls"),
         hold_seconds=_LOSS_SHOWS,
     ),
     "two_hosts": Kind(

@@ -11,7 +11,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.state.backlogs import worked_off_backlog
-from raft_dissect.cluster.state.writes import stalls_commits
+from raft_dissect.cluster.state.writes import is_queueing, stalls_commits
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import seconds_between, server, servers
 from raft_dissect.util.percentiles import Spread, median
@@ -19,7 +19,7 @@ from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Collection, Iterator, Mapping, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, PathFact, ReplicationFact, ServerName, SlowStores
     from raft_dissect.diagnosis.findings import Severity
@@ -49,6 +49,7 @@ _LOSS_RATE = 0.02
 _OUTAGE_SHARE = 0.1
 """Minimum fraction of the time spent missing or catching up that can explain late acknowledgements."""
 _NO_TIME = Spread(0, 0.0, 0.0, 0.0, 0.0, 0.0)
+_CONGESTED = "The round-trip time varies widely, as on a saturated link."
 _NO_ROUND_TRIPS = "This capture has no round-trip times, so it cannot separate disk from network latency."
 
 
@@ -65,6 +66,12 @@ class _Follower(NamedTuple):
     """The round-trip time; None if the capture has no TCP ACKs, as when it was recorded from system calls alone."""
     is_disturbed: bool
     """Whether packet loss, an outage or a catch-up delayed some of the follower's acknowledgements."""
+    congestion: str
+
+    @property
+    def doubt(self) -> str:
+        """Why the network is a suspect besides the disk; empty if it is none."""
+        return _NO_ROUND_TRIPS if self.round_trip is None and not self.is_always_slow else self.congestion
 
     @property
     def name(self) -> ServerName:
@@ -161,38 +168,43 @@ def _slow_commits(runs: Sequence[SlowStores], facts: ClusterFacts) -> Finding:
     ended = min((run.last for run in runs if run.is_over), default=None)
     times = ", ".join(f"{server(run.follower)}: {duration(run.mean_seconds)}" for run in runs)
     first = max(run.first for run in runs)
+    action, advice = _suspects(names, _congestion(facts, names[-1], names[:-1]))
     return Finding.of(
         severity="problem",
         kind="slow_disks",
         description=Description(
-            f"followers {'were' if ended else 'are'} slow to persist entries ({times})",
+            f"followers {'were' if ended else 'are'} slow to {action} entries ({times})",
             context=f"{min(run.writes for run in runs):,} writes in "
             f"{duration(seconds_between(first, ended or runs[0].last))} took {'at least ' * facts.estimated}that "
             "long on average.",
         ),
-        advice=_check_disks(names),
+        advice=advice,
         servers=names,
         evidence=(first,),
         ended=ended,
     )
 
 
-def _check_follower(name: ServerName, *, is_disk: bool) -> tuple[str, Advice]:
-    """Return what a slow follower is slow to do, and the advice. Without `is_disk`, the network is a suspect too."""
-    if is_disk:
-        return "persist", Advice(
-            f"check the disk of {server(name)} with `iostat -x`", "If the disk is fast, check the CPU load."
-        )
-    return "acknowledge", Advice(f"check the disk, CPU load and network of {server(name)}", _NO_ROUND_TRIPS)
+def _suspects(names: Sequence[ServerName], doubt: str) -> tuple[str, Advice]:
+    """Return what the servers are slow to do, and the advice. `doubt` says why the network is a suspect too."""
+    disks = f"disk{'s' * (len(names) > 1)}"
+    if doubt == _CONGESTED:
+        action = f"check the bandwidth from the leader, then the {disks} and CPU load of {servers(names)}"
+        return "acknowledge", Advice(action, doubt)
+    if doubt:
+        return "acknowledge", Advice(f"check the {disks}, CPU load and network of {servers(names)}", doubt)
+    return "persist", Advice(f"check the {disks} of {servers(names)} with `iostat -x`", "Then check the CPU load.")
 
 
-def _check_disks(names: Sequence[ServerName]) -> Advice:
-    return Advice(f"check the disks of {servers(names)} with `iostat -x`, and the hosts' CPU load")
+def _congestion(facts: ClusterFacts, leader: ServerName, followers: Collection[ServerName]) -> str:
+    """Return a doubt if segments queue on the way. An entry then needs several round trips, and partly waits unseen."""
+    return _CONGESTED if any(is_queueing(facts, leader, follower) for follower in followers) else ""
 
 
 def _slow_run(run: SlowStores, facts: ClusterFacts) -> Finding:
     name = server(run.follower)
-    action, advice = _check_follower(run.follower, is_disk=facts.sees_tcp)
+    doubt = _congestion(facts, run.leader, [run.follower]) if facts.sees_tcp else _NO_ROUND_TRIPS
+    action, advice = _suspects([run.follower], doubt)
     return Finding.of(
         severity="warning",
         kind="slow_follower",
@@ -242,6 +254,7 @@ def _measure(facts: ClusterFacts, pair: ReplicationFact, paths: _Paths) -> _Foll
         p95=responses.p95 + back.p95,
         round_trip=round_trip if there.samples else None,
         is_disturbed=is_lossy or _was_interrupted(facts, pair),
+        congestion=_congestion(facts, pair.leader, [pair.follower]),
     )
 
 
@@ -343,12 +356,7 @@ def _slow_disks(awaited: Sequence[_Follower], least: Spread, measured: float | N
     first = awaited[0]
     names = (*(follower.name for follower in awaited), first.pair.leader)
     times = ", ".join(f"{server(follower.name)}: {duration(follower.own)}" for follower in awaited)
-    action, advice = "persist", _check_disks(names)
-    if first.round_trip is None and not first.is_always_slow:
-        action, advice = (
-            "acknowledge",
-            Advice(f"check the disks, CPU load and network of {servers(names)}", _NO_ROUND_TRIPS),
-        )
+    action, advice = _suspects(names, first.doubt)
     return Finding.of(
         _severity(first.is_slow, measured),
         "slow_disks",
@@ -389,7 +397,7 @@ def _slow_followers(followers: Sequence[_Follower]) -> Iterator[Finding]:
 
 def _slow_follower(follower: _Follower, comparison: str) -> Finding:
     pair, name, round_trip = follower.pair, server(follower.name), follower.network.min
-    action, advice = _check_follower(follower.name, is_disk=follower.round_trip is not None or follower.is_always_slow)
+    action, advice = _suspects([follower.name], follower.doubt)
     if round_trip > follower.own:
         action = "acknowledge"
         advice = Advice(

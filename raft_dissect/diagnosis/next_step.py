@@ -45,6 +45,9 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
         aborts = (finding for finding in findings if finding.kind == "handshakes_aborted" and is_ongoing(finding))
         if health.state == "no_leader" and any(absence.server not in covered for absence in health.members.missing):
             steps.append(Step("", bring_back(health.members)))
+        else:
+            hung = (found for found in health.members.missing if found.kind == "hung" and found.server not in covered)
+            steps += [_about_absence(facts, absence, ()) for absence in hung]
         return *steps, *map(_with_reason, aborts)
     members = health.members
     rest = members._replace(
@@ -219,13 +222,11 @@ def _affects_only_non_voters(finding: Finding, members: Quorum) -> bool:
 
 def _slow_writes(findings: Sequence[Finding]) -> list[Step]:
     slow = [
-        finding.servers
+        finding
         for finding in findings
         if KINDS[finding.kind].subject == "latency" and finding.severity == "problem" and finding.ended is None
     ]
-    return [
-        Step("writes are slow", f"check the disk{'s' * (len(names) > 1)} of {servers(names)}") for names in slow[:1]
-    ]
+    return [Step("writes are slow", finding.action) for finding in slow[:1]]
 
 
 def receiving(view: HostView) -> Step | None:

@@ -48,6 +48,7 @@ def peer_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     """Yield what one host has found out about all members, its own included."""
     yield from _addresses(facts, view)
     yield from _failed_probes(facts, view)
+    yield from _unanswered_clients(facts, view)
     yield from _past_refusals(facts, view)
     yield from _silent_standbys(facts, view)
     yield from certificate_faults(facts, view)
@@ -111,6 +112,14 @@ def _is_own_fault(facts: ClusterFacts, view: HostView) -> bool:
     A sole voter's application connects to that address, and no follower shows that it works.
     """
     return view.own_probe == "stalled" or (bool(view.facts.has_address) and leads_alone(facts, view))
+
+
+def _unanswered_clients(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
+    """Yield what the local application has found out. Unlike a probe, its connections reach dqlite itself."""
+    for name in view.unanswering:
+        summary = f"{server(name)} completes TLS handshakes, but does not respond to dqlite clients"
+        text = Description(summary, "a disk or a statement may block its event loop", quorum_impact(facts, name))
+        yield _warning("probe_failed", [name], text, Advice("run `sudo raft-dissect health` there"))
 
 
 def _past_refusals(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
@@ -197,7 +206,9 @@ def _silent_standbys(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
         subject, check = f"{server(name)}, a stand-by,", "check the MTU and the firewalls on the path to it"
         if leader and leader.leader == view.server and _are_responses_due(facts, leader, end_ns):
             text = Description(f"{subject} is running but does not respond to the leader")
-            yield _warning("not_replicating", [name], text, Advice(f"run `health` there, and {check}"))
+            yield _warning(
+                "not_replicating", [name], text, Advice(f"run `health` there, and if it finds no fault, {check}")
+            )
         elif leader is None and name == view.server and _are_heartbeats_due(facts, view, end_ns):
             text = Description(f"{subject} receives no Raft messages, although a majority of the voters responds")
             yield _warning("not_replicating", [name], text, Advice(f"if a voter has a leader, {check}"))
@@ -214,8 +225,9 @@ def _are_responses_due(facts: ClusterFacts, leader: Leadership, end_ns: int) -> 
 def _are_heartbeats_due(facts: ClusterFacts, view: HostView, end_ns: int) -> bool:
     """Whether a leader could exist and reach this host, and has had the time to send it heartbeats."""
     is_explained = view.transfer_from is not None or is_unreachable(facts, view) or any(certificate_faults(facts, view))
+    is_stalled = view.facts.process is not None and view.facts.process.stalled_on  # it may not be reading them
     is_led = has_responding_quorum(facts, view) and not may_be_electing(facts, view)
-    return end_ns - view.first.time_ns >= _HEARTBEATS_NS and is_led and not is_explained
+    return end_ns - view.first.time_ns >= _HEARTBEATS_NS and is_led and not (is_explained or is_stalled)
 
 
 def certificate_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
@@ -245,18 +257,18 @@ def _invalid_certificates(view: HostView) -> Iterator[Finding]:
     invalid: dict[str, list[ServerName]] = {}
     for name, probe in view.probes:
         if view.is_expired(probe):
-            invalid.setdefault(f"expired on {_day(probe.not_after)}", []).append(name)
+            invalid.setdefault(f"expired on {_date(probe.not_after)}", []).append(name)
         elif view.is_premature(probe):
-            invalid.setdefault(f"is not valid before {_day(probe.not_before)}", []).append(name)
+            invalid.setdefault(f"is not valid before {_date(probe.not_before)}", []).append(name)
     for why, names in invalid.items():
         summary = f"the certificate of {servers(names)} {why}"
         text = Description(summary, "members that verify it cannot open new connections")
         yield _warning("certificate_invalid", names, text, Advice("check the clocks, then renew it"))
 
 
-def _day(seconds: int | None) -> str:
+def _date(seconds: int | None) -> str:
     try:
-        return f"{datetime.fromtimestamp(0, timezone.utc) + timedelta(seconds=seconds or 0):%Y-%m-%d}"
+        return f"{datetime.fromtimestamp(0, timezone.utc) + timedelta(seconds=seconds or 0):%Y-%m-%d at %H:%M} UTC"
     except OverflowError:  # from a damaged capture
         return "an unknown date"
 

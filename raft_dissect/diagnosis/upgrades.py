@@ -76,7 +76,7 @@ def offline_members(facts: ClusterFacts) -> Iterator[Finding]:
                     f"it has not responded to the leader's API heartbeats for {duration(record.offline_seconds)}",
                     "The other members forward no requests to it.",
                 ),
-                advice=Advice("run `health` there, and check its daemon's log and its clock"),
+                advice=Advice("run `health` there, and check its daemon's log, its link and its clock"),
                 servers=(name,),
                 evidence=(place,),
             )

@@ -345,6 +345,8 @@ class Dissection:
             self._encrypted = self._encrypted or _begin_encrypted()
             self._encrypted.feed(() if self._is_before_period else observations.records)
             observations.clients.take_records(observations.records)
+            if self.inspections:
+                observations.clients.leader_requests.take_records(observations.records)
             observations.records.clear()
 
     @property

@@ -11,6 +11,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.observed.activity import Activity
+from raft_dissect.observed.leader_requests import WORD_RECORDS, LeaderRequests
 from raft_dissect.util.bounded import put
 from raft_dissect.values.messages import Place
 from raft_dissect.wire.table import DQLITE_REQUESTS
@@ -35,9 +36,8 @@ _SAMPLES = 1000
 _QUICK = 64  # a power of two
 _MEMBER_ROWS = 32
 _QUEUE = 8
-_HEAD_RECORDS = (24, 25, 32)
-"""Possible sizes of a TLS record that holds only the 8-byte request header, which the Go client writes separately."""
-_LARGEST_HEAD = max(_HEAD_RECORDS)
+_LARGEST_HEAD = max(WORD_RECORDS)
+"""The Go client writes the 8-byte header of a request separately."""
 _ENTRY_RECORD = 1000
 """Minimum size in bytes of a TLS record that can hold a database page."""
 _HANDSHAKE_NS = 1_000_000_000
@@ -327,6 +327,8 @@ class ClientActivity:
         """All connections that were opened before the capture, regardless of protocol."""
         self.large_ns: dict[str, int] = {}
         """The time at which each host last sent a TLS record large enough to hold a log entry."""
+        self.leader_requests = LeaderRequests()
+        """Tracked only in captures with facts about a host."""
         self._head: TlsRecord | None = None
 
     def server(self, address: str) -> ServerActivity:
@@ -346,7 +348,7 @@ class ClientActivity:
             if not record.by_client or (self._head is None and _LARGEST_HEAD < record.size < _ENTRY_RECORD):
                 continue
             connection, head = record.connection, self._head
-            self._head = record if record.size in _HEAD_RECORDS else None
+            self._head = record if record.size in WORD_RECORDS else None
             if head is not None and head.connection is connection and _is_body(record.size - head.size):
                 self._sent_statement(connection, head.place)
             elif record.size >= _ENTRY_RECORD and _is_established(record):

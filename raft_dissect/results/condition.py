@@ -14,10 +14,11 @@ from raft_dissect.cluster.state.hosts import (
 )
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
-from raft_dissect.cluster.state.writes import current_slow_stores
+from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
+from raft_dissect.diagnosis.load import burdens
 from raft_dissect.diagnosis.next_step import (
     capture_at,
     clues,
@@ -69,6 +70,9 @@ _DOUBTS = {
     "contended": "most attempts to write fail with `database is locked`",
     "distant": "every commit waits for a round-trip time of {}",
     "stalling": "several recent writes stalled for up to {}",
+    "queueing": "statements repeatedly waited for up to {}",
+    "paused": "its heartbeats paused for {}",
+    "starved": "{server} is short of CPU time",
     "behind": "{server} has been lagging for at least {}",
 }
 """Maps each kind of `WriteDoubt` to its description."""
@@ -77,6 +81,8 @@ _CHECKS = {
     "contended": "find the busiest writers with `sql --top`, in a capture from `health --write`",
     "distant": "check the network between the members, and their logs for timeouts",
     "stalling": "check the voters' I/O and CPU load, and the size and frequency of their snapshots",
+    "queueing": "check its load, and find the slowest statements with `sql --top`, in a capture from `health --write`",
+    "paused": "check the load of the members, and the network",
     "loss": "check the network for packet loss; capture for longer",
     "idle": "check the daemon's log on {server}, unless `cluster.offline_threshold` is raised",
 }
@@ -147,6 +153,7 @@ def condition(
     if found.state == "unknown":  # a member that vanished long ago leaves no other trace
         hints = (Step(note.summary, note.action).text for note in ranked if note.kind == "unresolved_address")
         found = found._replace(next_step=joined("; ", (*hints, found.next_step or "")) or None)
+    found = _with_loads(facts, found)
     absences = {absence.server: absence for absence in facts.absences if absence.is_current}
     lasting = tuple(filter(is_ongoing, ranked))
     is_led = found.leader is not None and found.members is not None and not found.members.lacking
@@ -161,6 +168,15 @@ def condition(
         writes_succeed=_writes_succeed(facts, lasting, has_quorum=has_quorum),
         catching_up=tuple(name for name in others if name in behind),
     )
+
+
+def _with_loads(facts: ClusterFacts, found: Condition) -> Condition:
+    """Add the load of the inspected servers, if there is trouble that it may explain."""
+    is_troubled = found.state == "degraded" or found.leader is None or found.has_doubts or facts.still_missing
+    loads = [step.text for view in facts.hosts for step in burdens(view)]
+    if not loads or not is_troubled or found.state == "healthy":
+        return found
+    return found._replace(next_step=joined("; ", (found.next_step, *loads)))
 
 
 def rendered(found: Condition) -> Condition:
@@ -252,8 +268,24 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
 def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool) -> list[str]:
     """Return what does not change the state of a cluster with a leader, but may be what the operator looks for."""
     if has_fault:
-        return [step.text for step in [unaccounted_members(facts)] if step is not None]
+        return [step.text for step in (_unexplained_delay(facts, findings), unaccounted_members(facts)) if step]
     return [*_slow_followers(facts), *clues(facts, findings), *(step.text for step in just_back(facts, findings))]
+
+
+def _unexplained_delay(facts: ClusterFacts, findings: Sequence[Finding]) -> Step | None:
+    """Describe writes that are repeatedly slow. Another fault ends the check before they become a finding."""
+    doubt, leadership = facts.write_doubt, facts.current_leader
+    if doubt is None or leadership is None or doubt.server or not (doubt.is_repeated or doubt.kind == "queueing"):
+        return None
+    if any(_may_delay_writes(finding, leadership.leader) for finding in findings):
+        return None
+    step = write_doubt(facts, doubt, leadership.leader)
+    return step._replace(fault=f"the leader responds, but {step.fault}")
+
+
+def _may_delay_writes(finding: Finding, leader: ServerName) -> bool:
+    is_related = KINDS[finding.kind].subject in ("latency", "writes", "link") or finding.servers == (leader,)
+    return is_related and finding.severity != "note" and not finding.ended
 
 
 def _slow_followers(facts: ClusterFacts) -> list[str]:
@@ -277,6 +309,7 @@ def _probed_quorum(facts: ClusterFacts, view: HostView) -> Step | None:
     voters = {*voters_of(facts)}  # a joining server knows no roles
     if not view.is_stopped:
         failed = {name for name, probe in view.probes if probe.outcome in ("refused", "stalled")}
+        failed |= {absence.server for absence in facts.absences if absence.kind == "hung" and absence.is_current}
         is_lost = voters and len(voters - failed) < majority(len(voters))
         return Step("too few voters respond, so quorum is probably lost", "") if is_lost else None
     if not view.probes or has_responding_quorum(facts, view):
@@ -359,6 +392,8 @@ def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> S
     if doubt.server is None and (slow or doubt.is_repeated):
         slow.append(leader)  # the followers hide the leader's own disk
     disks = f"check the disk{'s' * (len(slow) > 1)} and the load of {servers(slow)}" if slow else ""
+    if any(is_queueing(facts, leader, name) for name in slow):
+        disks = f"check the bandwidth from the leader; {disks}"
     return Step(fault, joined("; ", (disks, "capture for longer")).template)
 
 
@@ -420,7 +455,8 @@ def _left_out(facts: ClusterFacts, view: HostView) -> Step | None:
     name = server(view.server)
     return Step(
         f"{name} requests votes and gets no heartbeats, although a majority of the voters responds to probes",
-        f"run `health` on another member, and check whether {name} is still a member; if so, check the path's MTU",
+        f"run `health` on another member, and check whether {name} is still a member; if so, "
+        "check the path's firewalls and MTU",
     )
 
 

@@ -7,7 +7,7 @@ from raft_dissect.cluster.facts.servers import ServerName
 from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Member, Place
-from raft_dissect.values.host import HostFacts, Probe, ProbeOutcome
+from raft_dissect.values.host import SATURATED_PERCENT, HostFacts, Probe, ProbeOutcome
 
 
 class ListedServer(NamedTuple):
@@ -60,6 +60,8 @@ class HostView(NamedTuple):
     missing_routes: MissingRoutes = MissingRoutes()
     reopened: tuple[tuple[ServerName, Place], ...] = ()
     """The peers that refused an earlier probe, and since when they have responded."""
+    unanswering: tuple[ServerName, ...] = ()
+    """The peers that complete TLS handshakes, but leave the first request of each new dqlite client unanswered."""
 
     @property
     def unrouted(self) -> tuple[ServerName, ...]:
@@ -80,6 +82,12 @@ class HostView(NamedTuple):
     def slow_appends_ms(self) -> tuple[int, ...]:
         """The recent stalls of the local server's writes to its log."""
         return () if self.facts.process is None else self.facts.process.slow_appends_ms
+
+    @property
+    def is_starved(self) -> bool:
+        """Whether a thread of the local server has been waiting for a CPU most of the time."""
+        load = self.facts.process and self.facts.process.load
+        return load is not None and load.waiting_percent >= SATURATED_PERCENT
 
     @property
     def own_probe(self) -> ProbeOutcome | None:
@@ -130,7 +138,7 @@ class HostView(NamedTuple):
     def responds(self, name: ServerName) -> bool:
         """Whether a probe has reached a member of this cluster."""
         has_responded = any(probed == name and probe.outcome == "responded" for probed, probe in self.probes)
-        return has_responded and name not in self.strangers
+        return has_responded and name not in (*self.strangers, *self.unanswering)
 
     def is_expired(self, probe: Probe) -> bool:
         """Whether the validity of a probed certificate has ended, by this host's clock."""

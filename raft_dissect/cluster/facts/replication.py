@@ -252,6 +252,9 @@ class WriteDoubt(NamedTuple):
         "contended",
         "distant",
         "stalling",
+        "queueing",
+        "paused",
+        "starved",
     ]
     seconds: float
     """How long a write took, how long it has been waiting, or how long writes have been failing.
@@ -262,7 +265,8 @@ class WriteDoubt(NamedTuple):
     client connection for this long, while all other members sent statements. With `behind`, `server` has been seen to
     lack many entries for this long. With `loss`, several segments were lost within this time. With `contended`, most
     writes find the database locked, and this is 0. With `distant`, this is the round-trip time that commits wait for.
-    With `stalling`, several recent writes were slow, and the slowest took this long.
+    With `stalling`, several recent writes were slow, and the slowest took this long; `queueing` is the same for any
+    statements. With `paused`, no heartbeat was seen for this long. With `starved`, `server` lacks CPU time.
     """
     server: ServerName | None = None
     """The server that the doubt is about, unless that is the leader."""

@@ -6,16 +6,21 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import WriteDoubt
+from raft_dissect.cluster.leadership.timeouts import DQLITE
 from raft_dissect.cluster.state.hosts import is_sending, voters_of
 from raft_dissect.cluster.state.losses import loss_rate
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import current_slow_stores, is_recent, network_seconds
+from raft_dissect.cluster.timing import timing
 from raft_dissect.observed.client_activity import EXECUTING, LONG_NS
 from raft_dissect.observed.slow_writes import SLOW_NS
 from raft_dissect.util.addresses import split
+from raft_dissect.util.percentiles import median
 from raft_dissect.values.host import HEARTBEAT_ROUND_SECONDS
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
@@ -31,7 +36,21 @@ def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
     leader = facts.current_leader.leader
     own = _of_follower(facts, evidence, facts.hosts[0].server) if len(facts.hosts) == 1 else None
     missed = (_of_host(facts, evidence, view, leader) for view in facts.hosts)
-    doubts = own, facts.write_doubt, *missed, _losses(evidence), _stalls(leader, facts, evidence)
+    queues, stalls = _queues(leader, facts, evidence), _stalls(leader, facts, evidence)
+    # Slow writes hold their locks for longer, so contention is the least specific sign.
+    known = facts.write_doubt if facts.write_doubt and facts.write_doubt.kind != "contended" else None
+    starved = (WriteDoubt("starved", 0.0, view.server) for view in facts.hosts if view.is_starved)
+    doubts = (
+        own,
+        queues,
+        known,
+        *missed,
+        _losses(evidence),
+        stalls,
+        *starved,
+        _pauses(leader, facts, evidence),
+        facts.write_doubt,
+    )
     return facts._replace(write_doubt=next(filter(None, doubts), None))
 
 
@@ -39,12 +58,44 @@ def _stalls(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> Writ
     """Return a doubt if separate writes have stalled recently, even though the latest ones were fast."""
     least_ns = SLOW_NS + network_seconds(leader, facts, evidence) * 1e9
     stalls = (stall for name, clients in evidence.clients if name == leader for stall in clients.stalls)
-    recent = [
-        (first, last) for first, last in stalls if last - first >= least_ns and is_recent(last, evidence.end.time_ns)
-    ]
-    if not recent or recent[-1][0] < recent[0][1]:  # one stall delays all writes in flight
+    longest = _longest_repeated(stalls, least_ns, evidence)
+    return WriteDoubt("stalling", longest) if longest else None
+
+
+def _queues(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
+    """Return a doubt if statements keep waiting, although the writes that complete are fast."""
+    if any(is_recent(stall.last.time_ns, evidence.end.time_ns) for stall in facts.commit_stalls):
         return None
-    return WriteDoubt("stalling", max(last - first for first, last in recent) / 1e9)
+    for clients in (clients for name, clients in evidence.clients if name == leader):
+        waits = ((wait.request.place, wait.answered or wait.closed or evidence.end) for wait in clients.all_waits())
+        longest = _longest_repeated(((first.time_ns, last.time_ns) for first, last in waits), LONG_NS, evidence)
+        if longest and clients.latencies and median(clients.latencies) < SLOW_NS:
+            return WriteDoubt("queueing", longest)
+    return None
+
+
+def _longest_repeated(waits: Iterable[tuple[int, int]], least_ns: float, evidence: Evidence) -> float:
+    """Return the seconds of the longest recent wait; 0 if one stall, which delays all requests, explains them all."""
+    end_ns = evidence.end.time_ns
+    recent = [(first, last) for first, last in waits if last - first >= least_ns and is_recent(last, end_ns)]
+    return max(last - first for first, last in recent) / 1e9 if recent and recent[-1][0] >= recent[0][1] else 0.0
+
+
+def _pauses(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
+    """Return a doubt if the current leader's heartbeats have paused.
+
+    A starved leader looks like one with slow timers, but LXD and Incus always use the default ones.
+    """
+    is_lxd = any(view.facts.log_idle_seconds is not None for view in facts.hosts)
+    if facts.current_leader is None or not (is_lxd or facts.election_timeout_bounds[1]):
+        return None
+    end_ns, least_ns = evidence.end.time_ns, (timing(DQLITE) if is_lxd else facts.timing).following_ns
+    gaps = evidence.raft_from(leader).gaps(
+        max(facts.current_leader.first.time_ns, end_ns - thresholds.STABLE_NS), end_ns
+    )
+    periods = ((since.time_ns, until.time_ns) for since, until in gaps if since and until)
+    longest_ns = max((last - first for first, last in periods if not evidence.drops.within(first, last)), default=0)
+    return WriteDoubt("paused", longest_ns / 1e9) if longest_ns >= least_ns else None
 
 
 def _losses(evidence: Evidence) -> WriteDoubt | None:

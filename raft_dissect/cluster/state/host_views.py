@@ -13,7 +13,7 @@ from raft_dissect.util.addresses import canonical, is_loopback, split
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection, Iterator, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
     from raft_dissect.cluster.facts.hosts import ListedServer
@@ -38,8 +38,25 @@ def host_views(facts: ClusterFacts, evidence: Evidence, inspected: Inspected) ->
     if len(views) == 1:  # merged captures also have packets that never arrived at this host
         attempts = _attempts(views[0], facts.listed, observations, inspected.unreached, end_ns)
         sender = _transfer_from(views[0], facts.listed, observations, end_ns)
-        views = [views[0]._replace(attempts=attempts, transfer_from=sender)]
+        unanswering = tuple(name for name in _unanswering(evidence, inspected) if name != views[0].server)
+        views = [views[0]._replace(attempts=attempts, transfer_from=sender, unanswering=unanswering)]
     return tuple(view._replace(disconnected=_disconnected(facts, evidence)) for view in views)
+
+
+def _unanswering(evidence: Evidence, inspected: Inspected) -> Iterator[ServerName]:
+    """Yield the members whose new clients have waited for seconds, although TCP works and the capture is complete."""
+    waits: dict[ServerName | None, list[tuple[int, int]]] = {}
+    for connection, asked in inspected.observations.clients.leader_requests.unanswered():
+        until_ns = (connection.end.place if connection.end else evidence.end).time_ns
+        if until_ns - asked.time_ns >= SECOND_NS and evidence.end.time_ns - until_ns <= _SHORT_NS:
+            waits.setdefault(evidence.directory.at(str(connection.server)), []).append((asked.time_ns, until_ns))
+    failing = {split(lost.address)[0] for lost in inspected.unreached if lost.ended is None}
+    for name, periods in waits.items():
+        first_ns, last_ns = min(first for first, _ in periods), max(last for _, last in periods)
+        if name is None or last_ns - first_ns < _SHORT_NS or evidence.drops.first_from(first_ns):
+            continue
+        if failing.isdisjoint(evidence.hosts(name)) and not evidence.raft_from(name).first_from(first_ns):
+            yield name
 
 
 def _disconnected(facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:

@@ -27,6 +27,8 @@ def inspected(facts: ClusterFacts, name: ServerName) -> Iterator[Episode]:
         if name == view.server and (view.is_stopped or view.is_paused) and (facts.last_seen(name) or place) <= place:
             state = attempts("process exited" if view.is_stopped else "process paused")
             yield Episode(name, state, place, place, None, "host")
+        if name in view.unanswering:
+            yield Episode(name, attempts("process unanswered"), place, place, None, "probe")
         for probed, probe in view.probes:
             if probed == name and not is_sending(facts, name) and (found := _probed(facts, view, name, probe.outcome)):
                 yield Episode(name, found, place, place, None, "probe")

@@ -280,7 +280,7 @@ class _Server:
         acknowledges = evidence.packets(self._name).last_until(end_ns) is not None
         others_respond = evidence.raft_to(sender).last_until(end_ns) is not None
         is_candidate = not any(leader.leader == sender for leader in self._facts.leaders)
-        if evidence.sees_tcp:
+        if evidence.sees_tcp and not evidence.is_traced(self._name):
             return was_sending or (acknowledges and (others_respond or is_candidate))
         return True
 
@@ -363,12 +363,16 @@ class _Server:
             yield Episode(name, attempts("observer answered"), last, last, None, unwatched=demoted)
 
     def throughout(self) -> Iterator[Episode]:
-        """Yield an episode if the server never responded to a traced leader, where no filter hides a direction.
+        """Yield an episode if the server never responded to its leader, and a trace of either shows both directions.
 
         The server may serve its clients all along, and a leader whose socket is full sends no second request.
         """
         evidence, name, leadership = self._evidence, self._name, self._facts.current_leader
-        if leadership is None or not evidence.is_traced(leadership.leader) or self._raft.first_from(0):
+        if (
+            leadership is None
+            or not any(map(evidence.is_traced, (leadership.leader, name)))
+            or self._raft.first_from(0)
+        ):
             return
         first = evidence.raft_from(leadership.leader, name).first_from(leadership.first.time_ns)
         if first is None or not self._response_would_show(leadership.leader) or self._sends_unread(leadership.leader):
@@ -379,7 +383,7 @@ class _Server:
             name, attempts("raft unanswered"), first, first, None, unwatched=None if is_watched else until
         )
         if self._is_overdue(leadership.leader, until) and not self.may_respond(episode):
-            yield episode
+            yield episode.observing("host answered") if evidence.is_traced(name) else episode
 
     def _sends_unread(self, leader: ServerName) -> bool:
         """Whether the server sends one-way traffic, which may be responses that the trace could not match."""
@@ -396,7 +400,7 @@ class _Server:
 
     def _is_overdue(self, leader: ServerName, until: Place) -> bool:
         """Whether a request was complete, or had stalled, long before `until`. A snapshot may take longer."""
-        facts, due_ns = self._facts, until.time_ns - max(thresholds.LOSSY_STALL_NS, self._timing.hung_ns)
+        facts, due_ns = self._facts, until.time_ns - max(thresholds.RETRY_NS, self._timing.hung_ns)
         if any(snapshot.follower == self._name for snapshot in facts.snapshots):
             return False
         requests = (pair.place for pair in facts.replication if (pair.leader, pair.follower) == (leader, self._name))

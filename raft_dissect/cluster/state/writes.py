@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 
 _MIN_SAMPLES = 10
 _FEW_SAMPLES = 3
+_QUEUE_SECONDS = 0.1
+"""Well above the 40 ms of a delayed ACK."""
 _CONTENDED = 50
 """So many lock failures are more than the retries of the clients that one transaction delays."""
 _REPEATED = 4
@@ -127,6 +129,12 @@ def _round_trip(leader: ServerName, follower: ServerName, facts: ClusterFacts, e
     fastest = next((pair.ack_seconds.min for pair in pairs if pair.ack_seconds), measured.min if measured else 0.0)
     # Under load there are no heartbeats, so even the fastest response has waited for the disk.
     return min(fastest, measured.max + back.max) if measured and back else fastest
+
+
+def is_queueing(facts: ClusterFacts, leader: ServerName, follower: ServerName) -> bool:
+    """Whether segments between two servers wait in queues, as on a saturated link."""
+    spreads = (path.round_trip_seconds for path in facts.paths if {path.sender, path.receiver} == {leader, follower})
+    return any(found.p95 - found.min >= _QUEUE_SECONDS for found in spreads if found and found.samples >= _MIN_SAMPLES)
 
 
 def least_round_trip(measured: Spread | None) -> float:

@@ -78,7 +78,7 @@ class FullLeaderDisk(Storing):
     reads_clients = True
     watched = ("leader",)
     naming = "writes_failing"
-    symptoms = "write_failed slow_leader_disk"
+    symptoms = "write_failed slow_leader_disk commits_stalled"
     names_victim = False
     impact = Impact.INTERMITTENT
     stops_writes = True

@@ -1,0 +1,75 @@
+"""Servers that run, but lack CPU time, disk throughput or bandwidth. The captures are from real `health --write`."""
+
+import pytest
+
+from raft_dissect.values.host import Load
+from tests.support.build.hosts import LEADING, RUNNING, host, write_inspected
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+
+def line(name):
+    return run("health", str(TEST_DATA / f"services/{name}.pcapng.xz")).out
+
+
+@pytest.mark.parametrize("member", [1, 2, 3])
+def test_every_member_names_the_server_whose_event_loop_is_blocked(member):
+    """LXD's node1 executes an endless query. Its TLS proxy still responds to probes, and node2 has replaced it."""
+    (record,) = run("health", "--json", str(TEST_DATA / f"services/endless-query.at{member}.pcapng.xz")).records
+    assert (record["state"], [found["server"] for found in record["missing"]]) == ("degraded", ["10.77.0.1"])
+    assert ("expensive statements" in record["next_step"]) == (member == 1)
+
+
+def test_a_spare_does_not_take_a_tls_handshake_for_a_working_voter():
+    """The only voter's file system is frozen, and every write fails."""
+    assert line("frozen-sole-voter").startswith("unknown: server 10.77.0.1 completes TLS handshakes, but does not")
+
+
+def test_both_voters_with_frozen_file_systems_are_named():
+    said = line("frozen-followers")
+    assert all(part in said for part in ("server 10.77.0.2", "server 10.77.0.3", "quorum is probably lost"))
+
+
+def test_a_leader_that_is_saturated_by_reads_is_not_healthy():
+    """Three clients repeat a query of 1 s. Transactions time out after 3 s, although each commit is fast."""
+    assert line("slow-queries").startswith("unknown: server node1 is leader, but statements repeatedly waited")
+
+
+def test_a_starved_lxd_is_not_taken_for_one_with_slow_timers():
+    """The only voter has a CPU quota of 0.3 %, and every write fails."""
+    assert line("starved-sole-voter").startswith("unknown: server node1 is leader, but its heartbeats paused")
+
+
+def test_a_stopped_voter_does_not_hide_the_slow_disk_of_another():
+    """Server 3 is killed, and the disk of server 2 is limited to 3 IOPS."""
+    said = line("slow-and-down")
+    assert "server 10.77.0.3 is down" in said
+    assert "check the disks and the load of servers 10.77.0.2" in said
+
+
+def test_a_saturated_link_is_not_taken_for_a_slow_disk():
+    """The leader can send 1 Mbit/s, and each write has 30 kB."""
+    said = line("saturated-link")
+    assert "bandwidth" in said
+    assert "persist" not in said
+
+
+@pytest.mark.parametrize(
+    ("fields", "hint"),
+    [
+        ({"process": RUNNING._replace(load=Load(waiting_percent=60))}, "waits for a CPU 60 %"),
+        ({"process": RUNNING._replace(load=Load(running_percent=95))}, "uses 95 % of a CPU"),
+        ({"process": RUNNING._replace(load=Load(major_faults=500))}, "500 major page faults"),
+        ({"process": RUNNING._replace(snapshot_bytes=200 << 20)}, "snapshot of 200 MiB"),
+        ({"free_bytes": 10 << 20}, "only 10 MiB"),
+    ],
+)
+def test_load_explains_trouble_but_is_no_fault(tmp_path, fields, hint):
+    assert hint in run("health", write_inspected(tmp_path, host(1, probes={1: "stalled"}, **fields))).out
+    working = run("health", write_inspected(tmp_path, host(1, **fields), LEADING))
+    assert (working.code, hint in working.out) == (0, False)
+
+
+def test_a_sole_voter_that_hardly_gets_a_cpu_is_not_healthy(tmp_path):
+    facts = host(1, ("voter",), process=RUNNING._replace(load=Load(waiting_percent=99)))
+    assert run("health", write_inspected(tmp_path, facts)).code == 12
