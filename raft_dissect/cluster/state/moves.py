@@ -159,6 +159,6 @@ def _campaigns(server: ServerFact, lost: Unreached, delay_ns: int, facts: Cluste
     TLS hides the message types, but a server that gets no requests has nothing else to send.
     """
     if facts.estimated:
-        return True
+        return server.last_seen is not None and server.last_seen.time_ns >= lost.place.time_ns + delay_ns
     during = range(lost.place.time_ns + delay_ns, lost.last.time_ns)
     return any(asked.candidate == server.name and asked.place.time_ns in during for asked in facts.elections)
