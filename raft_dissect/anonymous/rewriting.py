@@ -128,6 +128,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
             issuer=old.issuer,
             api_status=old.api_status,
             clock_offset=old.clock_offset,
+            is_closed=old.is_closed,
         )
 
     process = facts.process and ServerProcess(
@@ -168,6 +169,8 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         aio_fault=facts.aio_fault,
         unrouted=tuple(map(pseudonym, facts.unrouted)),
         lacks_carrier=facts.lacks_carrier,
+        is_reconfigured=facts.is_reconfigured,
+        id_of=facts.id_of and pseudonym(facts.id_of),
     )
 
 

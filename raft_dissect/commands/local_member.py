@@ -114,7 +114,10 @@ def _stopped(options: argparse.Namespace) -> list[str]:
         if not os.listdir(folder):
             usage(f"{options.data_dir} is empty; if a member has lost its data, read `raft-dissect explain membership`")
         if read_small_files(folder).own is None:
-            usage(f"{options.data_dir} is not the Raft directory of a member: it has no info.yaml, nor ../local.db")
+            usage(
+                f"{options.data_dir} is not the Raft directory of a member, or its identity is damaged: it needs an "
+                "info.yaml, or a ../local.db whose `cluster.https_address` is in `raft_nodes`"
+            )
     except OSError as error:
         raise CaptureError(error.filename or "this host", error.strerror or str(error)) from None
     return [folder]

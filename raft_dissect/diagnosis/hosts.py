@@ -60,8 +60,16 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
         yield _finding("address_missing", name, text, advice)
     if view.missing_routes.peers:
         yield _no_route(facts, view, name)
+    if peers := view.attempts.rejected_locally:
+        text = Description(f"cannot connect to {servers(peers)}", "the attempts are refused before they leave its host")
+        yield _finding("outbound_rejected", name, text, Advice("check the outbound rules of its own firewall"))
+    if (owner := next((other for other, member in facts.listed if member.address == host.id_of), None)) is not None:
+        text = Description(f"has the id of {server(owner)}", "its data directory may be a copy of that member's")
+        yield _finding("misconfigured", name, text, Advice("read `raft-dissect explain membership`"))
     if host.unusable_file is not None:
-        text = Description(f"has an empty or damaged {host.unusable_file}", "its application cannot find the leader")
+        text = Description(
+            f"has an empty, outdated or damaged {host.unusable_file}", "its application cannot find the leader"
+        )
         advice = Advice("copy that file from another member", f"The server reads it at its next start. {SAFE_RESTART}")
         yield _finding("misconfigured", name, text, advice)
     yield from _storage(view, name)
@@ -170,6 +178,10 @@ def _not_running(facts: ClusterFacts, view: HostView, name: ServerName) -> Findi
         fault, action = _AIO_FAULTS[host.aio_fault]
         text = Description(f"is not running, and {fault}", "the Raft log is normally written with it", impact)
         return _finding("not_running", name, text, Advice(f"read its log, and {action}"), "problem")
+    elif host.is_reconfigured:
+        text = Description("is not running, and its configuration was replaced by a forced recovery", context=impact)
+        action = "check its log, and start it only if no member runs with the old one, which would cause a split brain"
+        return _finding("not_running", name, text, Advice(action))
     else:
         unchecked = "check its log, and its data directory with `sudo raft-dissect disk`"
         advice = Advice(unchecked if host.is_damaged is None else "check its log, and start it")

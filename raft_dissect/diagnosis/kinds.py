@@ -140,6 +140,9 @@ KINDS: dict[str, Kind] = {
     ),
     "not_contacted": _direct("no peer connects to the local server", "addresses", "membership", subject="outsider"),
     "inbound_failed": _direct("the peers' connections to the local server fail", "network", "addresses"),
+    "outbound_rejected": _direct(
+        "the local host rejects its server's connections", "network", effects=_UNREACHABLE_EFFECTS
+    ),
     "not_replicating": _direct("a running stand-by exchanges no Raft messages with a leader", "network"),
     "misconfigured": _direct("a member has a wrong address or an unusable member file", "addresses"),
     "keeps_restarting": _direct("the local server restarts repeatedly", "logs", effects=("restart_loop",)),

@@ -111,8 +111,9 @@ def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
     found: dict[str, Step] = {}
     for finding in findings:
         is_slow_path = (finding.kind, finding.severity) == ("slow_network", "warning")
-        is_over = finding.severity != "note" and finding.ended is not None and not is_ongoing(finding)
-        if is_slow_path or (is_over and facts.hosts):
+        kind = KINDS[finding.kind]
+        is_said = is_ongoing(finding) or kind.of_capture or (kind.subject == "latency" and not finding.ended)
+        if is_slow_path or (facts.hosts and finding.severity != "note" and not is_said):
             figures = (" (", finding.detail, ")") if is_slow_path else ()
             found.setdefault(finding.kind, Step(joined("", (finding.summary, *figures)), finding.action))
     return [step.text for step in (*found.values(), *chain.from_iterable(map(_failing_joins, facts.hosts)))]
@@ -308,6 +309,8 @@ def _about_absence(facts: ClusterFacts, absence: Absence, findings: Sequence[Fin
         default = default._replace(action="start it, or run `sudo raft-dissect health` there to see why")
     elif absence.kind == "unresponsive" and absence.evidence == "refused":
         default = Step("refuses connections", "start it, or if it is running, check its listener and its address")
+    elif absence.kind == "cut_off" and (peers := _unreached_by(facts, absence.server)):
+        default = Step(f"cannot reach {servers(peers)}", "check the firewalls at both ends, and the network")
     elif absence.kind == "cut_off" and absence.evidence == "campaign":  # its small vote requests do arrive
         default = default._replace(action="check the firewalls and the MTU on the path to it")
     elif absence.causes == ("address_changed",):
@@ -316,6 +319,13 @@ def _about_absence(facts: ClusterFacts, absence: Absence, findings: Sequence[Fin
         default = Step("does not respond at its address", action)
     remedies = (_remedy(facts, finding) for finding in findings if absence.server in finding.servers[:1])
     return _about(absence.server, next(filter(None, remedies), default))
+
+
+def _unreached_by(facts: ClusterFacts, name: ServerName) -> list[ServerName]:
+    """Return the peers that a server cannot reach, if only that direction is known to fail."""
+    faults = [fault for fault in facts.link_faults if fault.stops_raft and not fault.ended and name in fault[:2]]
+    receivers = [*dict.fromkeys(fault.receiver for fault in faults)]
+    return [] if name in receivers else receivers
 
 
 def _about(name: ServerName, step: Step) -> Step:

@@ -102,16 +102,19 @@ def _failed_probes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     returned = {absence.server for absence in facts.absences if absence.ended and absence.ended.time_ns > since_ns}
     for name, probe in view.probes:
         is_known = name in inspected or (name == view.server and not _is_own_fault(facts, view))
-        if probe.outcome != "responded" and not (is_known or (name in returned and is_sending(facts, name))):
+        has_failed = probe.outcome != "responded" or name in view.closing
+        if has_failed and not (is_known or (name in returned and is_sending(facts, name))):
             yield _failed_probe(facts, view, name, probe)
 
 
 def _is_own_fault(facts: ClusterFacts, view: HostView) -> bool:
     """Whether a failed probe of the local server counts. A host behind NAT need not reach its own address.
 
-    A sole voter's application connects to that address, and no follower shows that it works.
+    The leader's own application connects to that address.
     """
-    return view.own_probe == "stalled" or (bool(view.facts.has_address) and leads_alone(facts, view))
+    leadership = facts.current_leader
+    leads = leads_alone(facts, view) or (leadership is not None and leadership.leader == view.server)
+    return view.own_probe == "stalled" or (bool(view.facts.has_address) and leads)
 
 
 def _unanswered_clients(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
@@ -171,6 +174,8 @@ def _failed_probe(facts: ClusterFacts, view: HostView, name: ServerName, probe: 
         action = "check its host, its address and the firewalls on the path"
         if probe.outcome == "rejected":
             action = f"open port {split(probe.address)[1]} in the firewall on its host, or on the path to it"
+    elif probe.is_closed:
+        fault, detail = "closes new connections at once", "a proxy does so if the server behind it is down"
     elif is_sending(facts, name) and not is_absent and name not in view.disconnected:
         verb = "refuses" if probe.outcome == "refused" else "does not answer"
         fault, detail = f"is running, but {verb} new connections", ""

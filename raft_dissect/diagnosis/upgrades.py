@@ -65,9 +65,15 @@ def offline_members(facts: ClusterFacts) -> Iterator[Finding]:
     explained = facts.still_missing | {
         name for view in facts.hosts for name, probe in view.probes if probe.outcome != "responded"
     }
-    for record in records:
+    action = "run `health` there, and check its daemon's log, its link and its clock"
+    unexplained = [
+        record for record in records if record.offline_seconds and names.get(record.address) not in explained
+    ]
+    if len(unexplained) == len(records) - 1 > 1:
+        action = "check the leader's log, certificate and clock first, because all other members are marked offline"
+    for record in unexplained:
         name = names.get(record.address)
-        if record.offline_seconds and place is not None and name is not None and name not in explained:
+        if place is not None and name is not None:
             yield Finding.of(
                 severity="warning",
                 kind="member_offline",
@@ -76,7 +82,7 @@ def offline_members(facts: ClusterFacts) -> Iterator[Finding]:
                     f"it has not responded to the leader's API heartbeats for {duration(record.offline_seconds)}",
                     "The other members forward no requests to it.",
                 ),
-                advice=Advice("run `health` there, and check its daemon's log, its link and its clock"),
+                advice=Advice(action),
                 servers=(name,),
                 evidence=(place,),
             )

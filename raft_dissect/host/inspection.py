@@ -243,8 +243,13 @@ def _from_directory(folder: str) -> HostFacts:
         return HostFacts(seeds, own=own, is_joining=True, term=term)
     facts = _with_members(directory, listed)._replace(term=term)
     if own is not None and facts.own is not None and own.address != facts.own.address and is_place(own.address):
+        occupant = next((member for member in facts.members if member.address == own.address), None)
+        if occupant is not None:
+            return facts._replace(own=occupant, id_of=facts.own.address)
         facts = facts._replace(configured_address=own.address)
-    return facts._replace(unusable_file=CLUSTER) if CLUSTER in files and not listed else facts
+    usable = {facts.configured_address, *(member.address for member in facts.members)}
+    is_unusable = CLUSTER in files and usable.isdisjoint(member.address for member in listed)
+    return facts._replace(unusable_file=CLUSTER) if is_unusable else facts
 
 
 def _with_members(directory: Directory, listed: tuple[Member, ...]) -> HostFacts:
@@ -323,6 +328,7 @@ def _with_damage(facts: HostFacts, folder: str, seconds: float) -> HostFacts:
         return facts
     except _TimeLimitError:
         return facts._replace(is_damaged=None)
+    facts = facts._replace(is_reconfigured=any(finding.kind == "recovered" for finding in report.findings))
     prediction = report.libraries.get(report.library)
     is_spare = facts.own is not None and facts.own.role == "spare"  # it needs no log
     is_damaged = report.state == "damaged" and not is_spare

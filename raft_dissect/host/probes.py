@@ -194,7 +194,9 @@ def _handshake(connection: socket.socket, endpoint: str, issuers: list[bytes], a
             return Probe(endpoint, "responded" if _has_received(secured) else "stalled")
         except OSError as error:  # an alert, or a server without TLS
             is_plaintext = isinstance(error, ssl.SSLError) and error.reason == "WRONG_VERSION_NUMBER"
-            return Probe(endpoint, "responded", issuer=0 if is_plaintext else None)
+            return Probe(
+                endpoint, "responded", issuer=0 if is_plaintext else None, is_closed=not _has_received(secured)
+            )
         certificate = secured.getpeercert(binary_form=True) or b""
         found = Probe(endpoint, "responded", *(certificate_validity(certificate) or ()))
         if issuer := certificate_issuer(certificate):

@@ -54,7 +54,7 @@ _LEADER_UNKNOWN: dict[LeaderUnknownCause, tuple[str, str]] = {
     "begun_midway": ("the capture shows no leader and no election", "capture for longer"),
     "one_place": ("no leader is visible from this server, but the others may have one", "capture on another server"),
     "voter_has_leader": ("a voter reports a leader, whose heartbeats are not in the capture", "capture at that voter"),
-    "dropped": ("the capture dropped packets", "give it more CPU time, or a larger --ring-size"),
+    "dropped": ("the capture dropped packets", "give it more CPU time, or use `live` with a larger --ring-size"),
     "unreadable": ("the last leader's messages could not be read", "capture without gaps"),
 }
 """Maps each cause of an unknown leader to a description, and to advice on capturing the leader's traffic."""
@@ -311,7 +311,12 @@ def _probed_quorum(facts: ClusterFacts, view: HostView) -> Step | None:
         failed = {name for name, probe in view.probes if probe.outcome in ("refused", "stalled")}
         failed |= {absence.server for absence in facts.absences if absence.kind == "hung" and absence.is_current}
         is_lost = voters and len(voters - failed) < majority(len(voters))
-        return Step("too few voters respond, so quorum is probably lost", "") if is_lost else None
+        if is_lost:
+            return Step("too few voters respond, so quorum is probably lost", "")
+        is_waiting = view.server in voters - failed and any(
+            probe.outcome != "responded" for name, probe in view.probes if name in failed
+        )
+        return Step("this member sees no leader", "") if is_waiting else None
     if not view.probes or has_responding_quorum(facts, view):
         return None
     if reaches_a_peer(view):

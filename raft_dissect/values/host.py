@@ -53,6 +53,8 @@ class Probe(NamedTuple):
     """The HTTP status of the public API of LXD or Incus; 0 if only the HTTP server responded, and None if unknown."""
     clock_offset: int | None = None
     """The least number of seconds by which the HTTP server's date was ahead of this host's clock, or behind it."""
+    is_closed: bool = False
+    """Whether the connection was closed without any data, as by a proxy without a backend, or a server without TLS."""
 
     @property
     def is_api_unavailable(self) -> bool:
@@ -164,6 +166,10 @@ class HostFacts(NamedTuple):
     """The addresses of the members to which the host has no route, or only one through a link without a carrier."""
     lacks_carrier: bool = False
     """Whether all of `unrouted` have a route, but through a link without a carrier."""
+    id_of: str | None = None
+    """The address of another member whose id the local server has, as after a copy of that member's directory."""
+    is_reconfigured: bool = False
+    """Whether the log of a server that is not running shows a forced recovery."""
 
     def lasting(self) -> HostFacts:
         """Return only the member list, which a long recording repeats in each file."""

@@ -54,6 +54,8 @@ def test_the_roles_at_member_3(tmp_path, monkeypatch, logged, listed, is_list_ne
         ({"cluster.yaml": ""}, {"unusable_file": "cluster.yaml", "members": VOTING}),
         ({"cluster.yaml": "\0" * 100}, {"unusable_file": "cluster.yaml"}),
         ({"info.yaml": "Address: 10.9.9.9:9000\nID: 3\n"}, {"configured_address": "10.9.9.9:9000", "own": VOTING[2]}),
+        ({"cluster.yaml": "- Address: 10.9.9.9:9000\n  ID: 3\n  Role: 0\n"}, {"unusable_file": "cluster.yaml"}),
+        ({"info.yaml": "Address: 10.0.0.3:9000\nID: 2\n"}, {"id_of": "10.0.0.2:9000", "own": VOTING[2]}),
         ({"join": "", "cluster.yaml": "- Address: 10.0.0.1:9000\n"}, {"members": (Member("10.0.0.1:9000", None),)}),
     ],
 )

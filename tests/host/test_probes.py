@@ -144,3 +144,10 @@ def test_a_name_is_probed_only_at_the_addresses_that_it_has_resolved_to(monkeypa
         unusable = [member(listener, "gone.invalid", resolved=()), Member("1", "voter"), Member("127.0.0.1:x", "voter")]
         found = probe([named, *unusable], PATIENT)
     assert [(result.address, result.outcome) for result in found] == [(named.address, "responded")]
+
+
+@pytest.mark.parametrize("response", [b"", bytes.fromhex("15030300020228")], ids=["nothing", "alert"])
+def test_a_close_without_data_differs_from_a_tls_alert(response):
+    with serving(lambda connection: (connection.recv(10_000), connection.sendall(response))) as listener:
+        (found,) = probe([member(listener)], PATIENT)
+    assert found.is_closed == (not response)

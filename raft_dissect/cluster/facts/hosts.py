@@ -30,6 +30,8 @@ class Attempts(NamedTuple):
     """If the server listens only on loopback: a host that is no member, and is refused at the same port."""
     untrusted_outsider: str | None = None
     """A host that is no member, and whose TLS handshakes are all aborted after a certificate was presented."""
+    rejected_locally: tuple[ServerName, ...] = ()
+    """The peers to which the server's connections are refused, although no packet of them leaves its host."""
 
 
 class MissingRoutes(NamedTuple):
@@ -121,6 +123,12 @@ class HostView(NamedTuple):
         return tuple(name for name, issuer in issuers.items() if is_shared and issuer != usual)
 
     @property
+    def closing(self) -> tuple[ServerName, ...]:
+        """The members of an encrypted cluster that closed a probe's connection instead of starting TLS."""
+        is_encrypted = any(probe.issuer for _, probe in self.probes)
+        return tuple(name for name, probe in self.probes if is_encrypted and probe.is_closed)
+
+    @property
     def is_spare(self) -> bool:
         """Whether the local server is a member that receives no Raft traffic."""
         own = self.facts.own
@@ -138,7 +146,7 @@ class HostView(NamedTuple):
     def responds(self, name: ServerName) -> bool:
         """Whether a probe has reached a member of this cluster."""
         has_responded = any(probed == name and probe.outcome == "responded" for probed, probe in self.probes)
-        return has_responded and name not in (*self.strangers, *self.unanswering)
+        return has_responded and name not in (*self.strangers, *self.unanswering, *self.closing)
 
     def is_expired(self, probe: Probe) -> bool:
         """Whether the validity of a probed certificate has ended, by this host's clock."""

@@ -37,10 +37,30 @@ def host_views(facts: ClusterFacts, evidence: Evidence, inspected: Inspected) ->
     views = [_attributed(_view(found, facts.listed, evidence), facts, observations) for found in inspected.inspections]
     if len(views) == 1:  # merged captures also have packets that never arrived at this host
         attempts = _attempts(views[0], facts.listed, observations, inspected.unreached, end_ns)
+        attempts = attempts._replace(rejected_locally=_rejected_locally(views[0], facts, evidence))
         sender = _transfer_from(views[0], facts.listed, observations, end_ns)
         unanswering = tuple(name for name in _unanswering(evidence, inspected) if name != views[0].server)
-        views = [views[0]._replace(attempts=attempts, transfer_from=sender, unanswering=unanswering)]
+        probes = tuple(found for found in views[0].probes if found[0] not in attempts.rejected_locally)
+        views = [views[0]._replace(probes=probes, attempts=attempts, transfer_from=sender, unanswering=unanswering)]
     return tuple(view._replace(disconnected=_disconnected(facts, evidence)) for view in views)
+
+
+def _rejected_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:
+    """Return the remote peers whose refusals show only in system calls, and in no packet."""
+    if view.server is None or not evidence.sees_tcp or evidence.has_drops:
+        return ()
+    own = [lost for lost in facts.unreached if lost.sender == view.server]
+    refusing = (lost.receiver for lost in own if lost.kind == "refused" and lost.traced >= MIN_REFUSALS)
+    captured, here = {lost.receiver for lost in own if lost.captured}, evidence.hosts(view.server)
+    names = tuple(
+        name
+        for name in dict.fromkeys(refusing)
+        if name not in captured and not view.responds(name)
+        if not any(host in here or is_loopback(host) for host in evidence.hosts(name))
+    )
+    # The refusal of a silent peer may have arrived on another interface.
+    is_rejected = any(name in names and probe.outcome == "rejected" for name, probe in view.probes)
+    return names if is_rejected or any(map(facts.last_seen, names)) else ()
 
 
 def _unanswering(evidence: Evidence, inspected: Inspected) -> Iterator[ServerName]:

@@ -84,7 +84,9 @@ def observable(first: Place, last: Place, evidence: Evidence) -> tuple[Place, Pl
 
 
 def observable_attempts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
-    """Return the facts without the attempts whose responses the capture may lack."""
+    """Return the facts without the attempts that never left the host, or whose responses the capture may lack."""
+    if local := {name for view in facts.hosts for name in view.attempts.rejected_locally}:
+        facts = facts._replace(unreached=tuple(lost for lost in facts.unreached if lost.receiver not in local))
     tried = {silence.follower for silence in facts.silences} | {failure.receiver for failure in facts.unreached}
     if hidden := {name for name in tried if _bypasses_capture(name, 0, evidence)}:
         facts = facts._replace(

@@ -1,0 +1,33 @@
+"""Operators' mistakes on real clusters of three members. The captures are from `health --write`."""
+
+import pytest
+
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+
+@pytest.mark.parametrize(
+    ("name", "expected", "wrong"),
+    [
+        # `lxd cluster recover-from-quorum-loss` ran on node3, while the other two have a quorum.
+        ("forced-recovery", "split brain", "start it\n"),
+        # Host 3 runs a copy of member 2's directory.
+        ("cloned-directory", "server 10.77.0.3 has the id of server 10.77.0.2", "is set to use"),
+        # The OUTPUT chain of node3 rejects SYNs, so its connections fail with ECONNREFUSED.
+        ("outbound-rejected", "its own firewall", "is down"),
+        # Member 3 is killed, and a listener at its address closes every connection.
+        ("proxy-without-backend", "server 10.77.0.3 closes new connections", "no fault"),
+        # The leader's own application cannot connect to it.
+        ("loopback-down", "server 10.77.0.1 cannot be reached from its own host", "healthy"),
+        # The leader's INPUT chain drops SYNs, and node3 has restarted.
+        ("leader-drops-syns", "server node3 cannot reach server node1", "path to it"),
+        # The leader's certificate was deleted from the trust store, so its API heartbeats get status 403.
+        ("leader-untrusted", "check the leader's log, certificate", "`health` there"),
+        # Member 2 is killed, and member 3 has a wrong id.
+        ("wrong-id-and-down", "sees no leader", "is leader"),
+    ],
+)
+def test_health_points_at_the_mistake(name, expected, wrong):
+    line = run("health", str(TEST_DATA / f"services/{name}.pcapng.xz")).out
+    assert expected in line
+    assert wrong not in line
