@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.facts import Leaderless
-from raft_dissect.cluster.state.health import health, is_unstable
+from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.hosts import (
     has_responding_quorum,
     lacks_address,
@@ -14,8 +14,9 @@ from raft_dissect.cluster.state.hosts import (
 )
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
-from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
+from raft_dissect.cluster.state.writes import current_slow_stores
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
+from raft_dissect.diagnosis.doubts import first_doubt, unexplained_delay
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
 from raft_dissect.diagnosis.load import burdens
@@ -40,7 +41,7 @@ from raft_dissect.util.units import counted, duration
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknownCause, ServerName, WriteDoubt
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknownCause, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.state.health import Health, HealthState
     from raft_dissect.cluster.state.quorum import Quorum
@@ -58,35 +59,6 @@ _LEADER_UNKNOWN: dict[LeaderUnknownCause, tuple[str, str]] = {
     "unreadable": ("the last leader's messages could not be read", "capture without gaps"),
 }
 """Maps each cause of an unknown leader to a description, and to advice on capturing the leader's traffic."""
-_DOUBTS = {
-    "slow": "its latest writes took {}",
-    "unanswered": "a request has been waiting for {}",
-    "failing": "writes have been failing for {}",
-    "dropped": "the capture dropped packets, and lacks an acknowledgement that has been due for {}",
-    "incomplete": "the capture dropped packets in its last {}",
-    "idle": "its log has not been written for {}, although LXD and Incus store their heartbeats every 10 s by default",
-    "no_client": "{server} has no client connection to it, while all other voters send statements",
-    "loss": "the members repeatedly retransmitted segments in the last {}",
-    "contended": "most attempts to write fail with `database is locked`",
-    "distant": "every commit waits for a round-trip time of {}",
-    "stalling": "several recent writes stalled for up to {}",
-    "queueing": "statements repeatedly waited for up to {}",
-    "paused": "its heartbeats paused for {}",
-    "starved": "{server} is short of CPU time",
-    "behind": "{server} has been lagging for at least {}",
-}
-"""Maps each kind of `WriteDoubt` to its description."""
-_CHECKS = {
-    "no_client": "check the log of the application on {server}, and run `health` there",
-    "contended": "find the busiest writers with `sql --top`, in a capture from `health --write`",
-    "distant": "check the network between the members, and their logs for timeouts",
-    "stalling": "check the voters' I/O and CPU load, and the size and frequency of their snapshots",
-    "queueing": "check its load, and find the slowest statements with `sql --top`, in a capture from `health --write`",
-    "paused": "check the load of the members, and the network",
-    "loss": "check the network for packet loss; capture for longer",
-    "idle": "check the daemon's log on {server}, unless `cluster.offline_threshold` is raised",
-}
-"""The next step for the doubts that have one of their own."""
 
 
 class Condition(NamedTuple):
@@ -268,24 +240,8 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
 def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool) -> list[str]:
     """Return what does not change the state of a cluster with a leader, but may be what the operator looks for."""
     if has_fault:
-        return [step.text for step in (_unexplained_delay(facts, findings), unaccounted_members(facts)) if step]
+        return [step.text for step in (unexplained_delay(facts, findings), unaccounted_members(facts)) if step]
     return [*_slow_followers(facts), *clues(facts, findings), *(step.text for step in just_back(facts, findings))]
-
-
-def _unexplained_delay(facts: ClusterFacts, findings: Sequence[Finding]) -> Step | None:
-    """Describe writes that are repeatedly slow. Another fault ends the check before they become a finding."""
-    doubt, leadership = facts.write_doubt, facts.current_leader
-    if doubt is None or leadership is None or doubt.server or not (doubt.is_repeated or doubt.kind == "queueing"):
-        return None
-    if any(_may_delay_writes(finding, leadership.leader) for finding in findings):
-        return None
-    step = write_doubt(facts, doubt, leadership.leader)
-    return step._replace(fault=f"the leader responds, but {step.fault}")
-
-
-def _may_delay_writes(finding: Finding, leader: ServerName) -> bool:
-    is_related = KINDS[finding.kind].subject in ("latency", "writes", "link") or finding.servers == (leader,)
-    return is_related and finding.severity != "note" and not finding.ended
 
 
 def _slow_followers(facts: ClusterFacts) -> list[str]:
@@ -345,7 +301,7 @@ def _unsure(
     if is_promoting and facts.write_doubt is None and found.state != "unknown":
         return _without_promotions(known, found.members)
     known = known._replace(remarks=(*known.remarks, *clues(facts, findings)))
-    if (doubt := _doubt(facts, found.members, leader, follower)) is not None:
+    if (doubt := first_doubt(facts, found.members, leader, follower)) is not None:
         return known._replace(
             state="unknown", reason=f"{subject}, but {doubt.fault}", next_step=doubt.action, has_doubts=True
         )
@@ -355,51 +311,6 @@ def _unsure(
             reason += "; no write was seen, and failed writes show only on the leader"
         return known._replace(reason=reason, next_step=capture_at(facts, found))
     return None
-
-
-def _doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follower: ServerName | None) -> Step | None:
-    """Return the first sign of trouble that is too weak for a finding."""
-    doubt, proven = facts.write_doubt, {backlog.follower for backlog in facts.backlogs}
-    if doubt is not None and not (doubt.kind == "behind" and doubt.server in proven):
-        return write_doubt(facts, doubt, leader)
-    for view in facts.hosts:
-        if view.server in (follower, *voters_of(facts)) and (young := recent_start(view)) is not None:
-            return young
-    # While the roles are unknown, any server that the leader tries may be a voter.
-    tried = () if members.is_known else (failure.receiver for failure in facts.unreached if failure.sender == leader)
-    unstable = [name for name in dict.fromkeys((*members.voters, *tried)) if is_unstable(facts, name)]
-    if not unstable:
-        return unaccounted_members(facts)
-    return Step(
-        f"{servers(unstable)} restarted or disconnected moments ago",
-        f"check the log of {servers(unstable)}, unless a restart was planned; capture for longer",
-    )
-
-
-def recent_start(view: HostView) -> Step | None:
-    """Return the doubt about a process that may be in a restart loop."""
-    if view.server is None or view.young_seconds is None:
-        return None
-    return Step(
-        f"the process of {server(view.server)} started only {duration(view.young_seconds)} ago",
-        "check its log, unless a restart was planned; capture for longer",
-    )
-
-
-def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> Step:
-    """Describe a doubt about the latest writes. A disk is named only after more than one stall."""
-    suspect = server(leader if doubt.server is None else doubt.server)
-    template = "one write took {}" if doubt.kind == "slow" and not doubt.is_repeated else _DOUBTS[doubt.kind]
-    fault = template.format(duration(doubt.seconds), server=suspect)
-    if doubt.kind in _CHECKS:
-        return Step(fault, _CHECKS[doubt.kind].format(server=suspect))
-    slow = [name for name, run in current_slow_stores(facts).items() if run.is_repeated]
-    if doubt.server is None and (slow or doubt.is_repeated):
-        slow.append(leader)  # the followers hide the leader's own disk
-    disks = f"check the disk{'s' * (len(slow) > 1)} and the load of {servers(slow)}" if slow else ""
-    if any(is_queueing(facts, leader, name) for name in slow):
-        disks = f"check the bandwidth from the leader; {disks}"
-    return Step(fault, joined("; ", (disks, "capture for longer")).template)
 
 
 def _without_promotions(known: Condition, members: Quorum) -> Condition:

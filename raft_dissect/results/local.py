@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.diagnosis.doubts import recent_start, write_doubt
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.next_step import receiving
 from raft_dissect.diagnosis.words import server
-from raft_dissect.results.condition import Condition, recent_start, rendered, write_doubt
+from raft_dissect.results.condition import Condition, rendered
 from raft_dissect.util.references import joined
 
 if TYPE_CHECKING:

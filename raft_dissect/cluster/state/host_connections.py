@@ -1,0 +1,161 @@
+"""What the connections at an inspected host show, whether or not they carry Raft."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster.facts.hosts import Attempts, HostView
+from raft_dissect.cluster.thresholds import MIN_REFUSALS, RECENT_NS
+from raft_dissect.util.addresses import canonical, is_loopback, split
+from raft_dissect.util.units import SECOND_NS
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator, Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
+    from raft_dissect.cluster.facts.hosts import ListedServer
+    from raft_dissect.cluster.inspected import Inspected
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.observed.observations import Observations
+
+_ATTEMPTS = ("unanswered", "unacknowledged", "rejected", "refused", "unresolved")
+_SHORT_NS = 3 * SECOND_NS
+_TURNED_AWAY = 6
+"""So many short connections are more than API requests explain. A rejected server reconnects about once a second."""
+
+
+def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, inspected: Inspected) -> HostView:
+    """Add what the captured connections show. The capture must be from this host alone."""
+    observations, end_ns = inspected.observations, evidence.end.time_ns
+    attempts = _attempts(view, facts.listed, observations, inspected.unreached, end_ns)
+    rejected = _rejected_locally(view, facts, evidence)
+    return view._replace(
+        probes=tuple((name, probe) for name, probe in view.probes if name not in rejected),
+        attempts=attempts._replace(rejected_locally=rejected),
+        transfer_from=_transfer_from(view, facts.listed, observations, end_ns),
+        unanswering=tuple(name for name in _unanswering(evidence, inspected) if name != view.server),
+    )
+
+
+def _rejected_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:
+    """Return the remote peers whose refusals show only in system calls, and in no packet."""
+    if view.server is None or not evidence.sees_tcp or evidence.has_drops:
+        return ()
+    own = [lost for lost in facts.unreached if lost.sender == view.server]
+    refusing = (lost.receiver for lost in own if lost.kind == "refused" and lost.traced >= MIN_REFUSALS)
+    captured, here = {lost.receiver for lost in own if lost.captured}, evidence.hosts(view.server)
+    names = tuple(
+        name
+        for name in dict.fromkeys(refusing)
+        if name not in captured and not view.responds(name)
+        if not any(host in here or is_loopback(host) for host in evidence.hosts(name))
+    )
+    # The refusal of a silent peer may have arrived on another interface.
+    is_rejected = any(name in names and probe.outcome == "rejected" for name, probe in view.probes)
+    return names if is_rejected or any(map(facts.last_seen, names)) else ()
+
+
+def _unanswering(evidence: Evidence, inspected: Inspected) -> Iterator[ServerName]:
+    """Yield the members whose new clients have waited for seconds, although TCP works and the capture is complete."""
+    waits: dict[ServerName | None, list[tuple[int, int]]] = {}
+    for connection, asked in inspected.observations.clients.leader_requests.unanswered():
+        until_ns = (connection.end.place if connection.end else evidence.end).time_ns
+        if until_ns - asked.time_ns >= SECOND_NS and evidence.end.time_ns - until_ns <= _SHORT_NS:
+            waits.setdefault(evidence.directory.at(str(connection.server)), []).append((asked.time_ns, until_ns))
+    failing = {split(lost.address)[0] for lost in inspected.unreached if lost.ended is None}
+    for name, periods in waits.items():
+        first_ns, last_ns = min(first for first, _ in periods), max(last for _, last in periods)
+        if name is None or last_ns - first_ns < _SHORT_NS or evidence.drops.first_from(first_ns):
+            continue
+        if failing.isdisjoint(evidence.hosts(name)) and not evidence.raft_from(name).first_from(first_ns):
+            yield name
+
+
+def _peers(view: HostView, listed: Sequence[ListedServer]) -> dict[str, ServerName]:
+    return {canonical(host): name for name, member in listed if name != view.server for host in member.hosts}
+
+
+def _attempts(
+    view: HostView,
+    listed: Sequence[ListedServer],
+    observations: Observations,
+    unreached: Sequence[Unreached],
+    end_ns: int,
+) -> Attempts:
+    own = view.facts.own
+    if own is None:
+        return Attempts()
+    here, port = {*map(canonical, own.hosts)}, split(own.address)[1]
+    peers = _peers(view, listed)
+    failures = [
+        (str(failure.sender), split(failure.address)[0], failure.kind)
+        for failure in unreached
+        if failure.kind in _ATTEMPTS and failure.times > 1 and failure.ended is None
+        if end_ns - failure.last.time_ns <= RECENT_NS
+        and (failure.kind == "unresolved" or split(failure.address)[1] == port)
+        if not _has_connected_since(failure, observations)
+    ]
+    routed = {host: name for host, name in peers.items() if name not in view.unrouted}
+    tried = [(routed[sender], host, kind) for sender, host, kind in failures if sender in routed]
+    # A peer may connect from a second address. A firewall that once let a host in is not meant to exclude it.
+    callers = {split(caller)[0] for caller in view.facts.process.callers} if view.facts.process else set()
+    tried += [failure for failure in failures if failure[0] in callers - {*here, *peers} and failure[1] in here]
+    refused = (sender for sender, host, kind in failures if kind == "refused" and host not in (sender, *here, *peers))
+    outsiders = (sender for sender in refused if sender not in peers and not is_loopback(sender))
+    return Attempts(
+        failing=tuple(dict.fromkeys(name for name, host, kind in tried if host in here and kind != "unresolved")),
+        other_host=next((host for _, host, _ in tried if host not in here and host not in peers), None),
+        is_turned_away=own.role == "voter" and _is_turned_away(view, here, peers, observations, end_ns),
+        refused_outsider=next(outsiders, None) if view.is_on_loopback else None,
+        untrusted_outsider=min(_untrusted(here, port, observations) - {*here, *peers}, default=None),
+    )
+
+
+def _untrusted(here: Collection[str], port: str, observations: Observations) -> set[str]:
+    """Return the hosts whose handshakes with the local server all fail on a certificate."""
+    return {
+        client
+        for client, address, route in (observations.all_routes() if observations.sees_aborts else ())
+        if split(address)[0] in here and split(address)[1] == port and not route.timelines("secured")
+        if sum(abort.has_certificate for abort in route.aborts) >= MIN_REFUSALS
+    }
+
+
+def _has_connected_since(failure: Unreached, observations: Observations) -> bool:
+    """Whether a new connection succeeded after abandoned ones. That says nothing about large segments."""
+    route = observations.routes.get(failure.address, {}).get(str(failure.sender))
+    accepted = () if route is None or failure.kind == "unacknowledged" else route.timelines("accepted")
+    return any(timeline.first_from(failure.last.time_ns + 1) for timeline in accepted)
+
+
+def _is_turned_away(
+    view: HostView, here: Collection[str], peers: Collection[str], observations: Observations, end_ns: int
+) -> bool:
+    """Whether peers that serve their API close every connection from this host soon after it opens."""
+    routes = [
+        route for client, address, route in observations.all_routes() if client in here and split(address)[0] in peers
+    ]
+    begun = (each.accepted or view.first for route in routes for each in route.open if each.is_established)
+    is_brief = all(end_ns - place.time_ns < _SHORT_NS for place in begun)
+    closed = sum(len(route.ended(view.first.time_ns)) for route in routes)
+    is_served = any(probe.api_status and not probe.is_api_unavailable for _, probe in view.probes)
+    return is_brief and closed >= _TURNED_AWAY and is_served
+
+
+def _transfer_from(
+    view: HostView, listed: Sequence[ListedServer], observations: Observations, end_ns: int
+) -> ServerName | None:
+    """Return the peer that has been saturating a connection to the local server, which sends no response on it."""
+    own, peers = view.facts.own, _peers(view, listed)
+    if own is None or view.is_spare or view.is_stopped:
+        return None
+    addresses = {(canonical(host), split(own.address)[1]) for host in own.hosts}
+    senders = (
+        peers[client]
+        for client, address, route in observations.all_routes()
+        if client in peers and split(address) in addresses
+        for connection in route.open
+        if connection.end is None and (run := connection.saturation) is not None
+        if end_ns - run.last_ns < _SHORT_NS <= run.last_ns - max(run.first.time_ns, connection.served.last_ns)
+    )
+    return next(senders, None)

@@ -1,0 +1,116 @@
+"""Describe the signs of trouble that are too weak for a finding, but rule out `healthy`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster.state.health import is_unstable
+from raft_dissect.cluster.state.hosts import (
+    voters_of,
+)
+from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
+from raft_dissect.diagnosis.findings import Step
+from raft_dissect.diagnosis.kinds import KINDS
+from raft_dissect.diagnosis.upgrades import unaccounted_members
+from raft_dissect.diagnosis.words import server, servers
+from raft_dissect.util.references import joined
+from raft_dissect.util.units import duration
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName, WriteDoubt
+    from raft_dissect.cluster.facts.hosts import HostView
+    from raft_dissect.cluster.state.quorum import Quorum
+    from raft_dissect.diagnosis.findings import Finding
+
+_DOUBTS = {
+    "slow": "its latest writes took {}",
+    "unanswered": "a request has been waiting for {}",
+    "failing": "writes have been failing for {}",
+    "dropped": "the capture dropped packets, and lacks an acknowledgement that has been due for {}",
+    "incomplete": "the capture dropped packets in its last {}",
+    "idle": "its log has not been written for {}, although LXD and Incus store their heartbeats every 10 s by default",
+    "no_client": "{server} has no client connection to it, while all other voters send statements",
+    "loss": "the members repeatedly retransmitted segments in the last {}",
+    "contended": "most attempts to write fail with `database is locked`",
+    "distant": "every commit waits for a round-trip time of {}",
+    "stalling": "several recent writes stalled for up to {}",
+    "queueing": "statements repeatedly waited for up to {}",
+    "paused": "its heartbeats paused for {}",
+    "starved": "{server} is short of CPU time",
+    "behind": "{server} has been lagging for at least {}",
+}
+"""Maps each kind of `WriteDoubt` to its description."""
+_CHECKS = {
+    "no_client": "check the log of the application on {server}, and run `health` there",
+    "contended": "find the busiest writers with `sql --top`, in a capture from `health --write`",
+    "distant": "check the network between the members, and their logs for timeouts",
+    "stalling": "check the voters' I/O and CPU load, and the size and frequency of their snapshots",
+    "queueing": "check its load, and find the slowest statements with `sql --top`, in a capture from `health --write`",
+    "paused": "check the load of the members, and the network",
+    "loss": "check the network for packet loss; capture for longer",
+    "idle": "check the daemon's log on {server}, unless `cluster.offline_threshold` is raised",
+}
+"""The next step for the doubts that have one of their own."""
+
+
+def unexplained_delay(facts: ClusterFacts, findings: Sequence[Finding]) -> Step | None:
+    """Describe writes that are repeatedly slow. Another fault ends the check before they become a finding."""
+    doubt, leadership = facts.write_doubt, facts.current_leader
+    if doubt is None or leadership is None or doubt.server or not (doubt.is_repeated or doubt.kind == "queueing"):
+        return None
+    if any(_may_delay_writes(finding, leadership.leader) for finding in findings):
+        return None
+    step = write_doubt(facts, doubt, leadership.leader)
+    return step._replace(fault=f"the leader responds, but {step.fault}")
+
+
+def _may_delay_writes(finding: Finding, leader: ServerName) -> bool:
+    is_related = KINDS[finding.kind].subject in ("latency", "writes", "link") or finding.servers == (leader,)
+    return is_related and finding.severity != "note" and not finding.ended
+
+
+def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follower: ServerName | None) -> Step | None:
+    """Return the first sign of trouble that is too weak for a finding."""
+    doubt, proven = facts.write_doubt, {backlog.follower for backlog in facts.backlogs}
+    if doubt is not None and not (doubt.kind == "behind" and doubt.server in proven):
+        return write_doubt(facts, doubt, leader)
+    for view in facts.hosts:
+        if view.server in (follower, *voters_of(facts)) and (young := recent_start(view)) is not None:
+            return young
+    # While the roles are unknown, any server that the leader tries may be a voter.
+    tried = () if members.is_known else (failure.receiver for failure in facts.unreached if failure.sender == leader)
+    unstable = [name for name in dict.fromkeys((*members.voters, *tried)) if is_unstable(facts, name)]
+    if not unstable:
+        return unaccounted_members(facts)
+    return Step(
+        f"{servers(unstable)} restarted or disconnected moments ago",
+        f"check the log of {servers(unstable)}, unless a restart was planned; capture for longer",
+    )
+
+
+def recent_start(view: HostView) -> Step | None:
+    """Return the doubt about a process that may be in a restart loop."""
+    if view.server is None or view.young_seconds is None:
+        return None
+    return Step(
+        f"the process of {server(view.server)} started only {duration(view.young_seconds)} ago",
+        "check its log, unless a restart was planned; capture for longer",
+    )
+
+
+def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> Step:
+    """Describe a doubt about the latest writes. A disk is named only after more than one stall."""
+    suspect = server(leader if doubt.server is None else doubt.server)
+    template = "one write took {}" if doubt.kind == "slow" and not doubt.is_repeated else _DOUBTS[doubt.kind]
+    fault = template.format(duration(doubt.seconds), server=suspect)
+    if doubt.kind in _CHECKS:
+        return Step(fault, _CHECKS[doubt.kind].format(server=suspect))
+    slow = [name for name, run in current_slow_stores(facts).items() if run.is_repeated]
+    if doubt.server is None and (slow or doubt.is_repeated):
+        slow.append(leader)  # the followers hide the leader's own disk
+    disks = f"check the disk{'s' * (len(slow) > 1)} and the load of {servers(slow)}" if slow else ""
+    if any(is_queueing(facts, leader, name) for name in slow):
+        disks = f"check the bandwidth from the leader; {disks}"
+    return Step(fault, joined("; ", (disks, "capture for longer")).template)
