@@ -267,7 +267,7 @@ class _Server:
             else None
         )
 
-    def _response_would_show(self, sender: ServerName) -> bool:
+    def _response_would_show(self, sender: ServerName, *, is_unfiltered: bool = False) -> bool:
         """Whether a response to `sender` would be in the capture, which may hold only one direction."""
         evidence, end_ns = self._evidence, self._end.time_ns
         if self._facts.one_way or any(map(self._shares_host, self._facts.servers)):
@@ -280,7 +280,7 @@ class _Server:
         acknowledges = evidence.packets(self._name).last_until(end_ns) is not None
         others_respond = evidence.raft_to(sender).last_until(end_ns) is not None
         is_candidate = not any(leader.leader == sender for leader in self._facts.leaders)
-        if evidence.sees_tcp and not evidence.is_traced(self._name):
+        if evidence.sees_tcp and not is_unfiltered:
             return was_sending or (acknowledges and (others_respond or is_candidate))
         return True
 
@@ -375,7 +375,8 @@ class _Server:
         ):
             return
         first = evidence.raft_from(leadership.leader, name).first_from(leadership.first.time_ns)
-        if first is None or not self._response_would_show(leadership.leader) or self._sends_unread(leadership.leader):
+        would_show = self._response_would_show(leadership.leader, is_unfiltered=evidence.is_traced(name))
+        if first is None or not would_show or self._sends_unread(leadership.leader):
             return
         until = self._connected_until(leadership.leader) or first
         is_watched = self._end.time_ns - until.time_ns <= self._timing.reconnect_ns
