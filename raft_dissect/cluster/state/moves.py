@@ -46,7 +46,7 @@ def moves(facts: ClusterFacts, evidence: Evidence) -> Iterator[Move]:
                 yield Move(server.name, lost, is_proven=True)
                 break
             has_asked = evidence.raft_from(server.name, lost.sender).first_from(0) is not None
-            if lost.kind == "refused" and has_asked and _campaigns(server, lost, -JUST_NOW_NS, facts):
+            if lost.kind == "refused" and has_asked and _campaigns(server, lost, -JUST_NOW_NS, facts, evidence):
                 yield Move(server.name, lost, is_proven=False)
 
 
@@ -145,7 +145,7 @@ def _is_in_use(lost: Unreached, appeared: Place, evidence: Evidence) -> bool:
 
 def _runs_meanwhile(server: ServerFact, lost: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
     """Whether a candidate was running during the failed attempts. It connects long before its next vote request."""
-    if _campaigns(server, lost, JUST_NOW_NS, facts):
+    if _campaigns(server, lost, JUST_NOW_NS, facts, evidence):
         return True
     if server.host is None or not any(asked.candidate == server.name for asked in facts.elections[-1:]):
         return False
@@ -153,12 +153,13 @@ def _runs_meanwhile(server: ServerFact, lost: Unreached, facts: ClusterFacts, ev
     return held is not None and held.time_ns + BLOCKED_NS <= lost.last.time_ns
 
 
-def _campaigns(server: ServerFact, lost: Unreached, delay_ns: int, facts: ClusterFacts) -> bool:
+def _campaigns(server: ServerFact, lost: Unreached, delay_ns: int, facts: ClusterFacts, evidence: Evidence) -> bool:
     """Whether a server requested votes during the failed attempts, at least `delay_ns` after the first one.
 
     TLS hides the message types, but a server that gets no requests has nothing else to send.
     """
     if facts.estimated:
-        return server.last_seen is not None and server.last_seen.time_ns >= lost.place.time_ns + delay_ns
+        sent = evidence.raft_from(server.name) | evidence.requests_from(server.name)
+        return sent.within(lost.place.time_ns + delay_ns, lost.last.time_ns) is not None
     during = range(lost.place.time_ns + delay_ns, lost.last.time_ns)
     return any(asked.candidate == server.name and asked.place.time_ns in during for asked in facts.elections)
