@@ -67,6 +67,16 @@ def sees_all_it_can(
     return is_idle or (leader_to_ask(report, conditions, local) is not None and not awaits_write)
 
 
+def began_late(report: Report, conditions: tuple[Condition, ...]) -> bool:
+    """Whether a check without a fault saw its first heartbeat late. The leader may have paused, and may do so again."""
+    return all(found.state in ("healthy", "unknown") for found in conditions) and any(
+        leadership.first.time_ns - view.first.time_ns > facts.timing.following_ns
+        for facts in report.all_clusters
+        for view in facts.hosts
+        for leadership in facts.leaders[:1]
+    )
+
+
 def _has_stored(facts: ClusterFacts) -> bool:
     is_storing = any(pair.behind_since_ns is not None for pair in facts.replication)
     return bool(facts.slow_stores or (facts.last_commit and not is_storing))

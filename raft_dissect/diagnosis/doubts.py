@@ -28,6 +28,7 @@ _DOUBTS = {
     "slow": "its latest writes took {}",
     "unanswered": "a request has been waiting for {}",
     "failing": "writes have been failing for {}",
+    "locked": "writes have been failing with `database is locked` for {}",
     "dropped": "the capture dropped packets, and lacks an acknowledgement that has been due for {}",
     "incomplete": "the capture dropped packets in its last {}",
     "idle": "its log has not been written for {}, although LXD and Incus store their heartbeats every 10 s by default",
@@ -45,6 +46,7 @@ _DOUBTS = {
 _CHECKS = {
     "no_client": "check the log of the application on {server}, and run `health` there",
     "contended": "find the busiest writers with `sql --top`, in a capture from `health --write`",
+    "locked": "find the lock's holders with `sql --top`, in a capture from `health --write`",
     "distant": "check the network between the members, and their logs for timeouts",
     "stalling": "check the voters' I/O and CPU load, and the size and frequency of their snapshots",
     "queueing": "check its load, and find the slowest statements with `sql --top`, in a capture from `health --write`",
@@ -91,7 +93,9 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
 
 
 def recent_start(view: HostView) -> Step | None:
-    """Return the doubt about a process that may be in a restart loop."""
+    """Return the doubt about a process that may be in a restart loop, or may be paused again."""
+    if view.server is not None and view.was_paused:
+        return Step(f"the process of {server(view.server)} was paused moments ago", "check what stops or freezes it")
     if view.server is None or view.young_seconds is None:
         return None
     return Step(

@@ -222,7 +222,10 @@ def _uncontacted(view: HostView, name: ServerName, own: Member) -> Finding:
     host, here = split(own.address)[0], listed(own.hosts, "or")
     detail = "a majority of the voters responds to its probes, but no leader contacts it"
     if view.attempts.is_turned_away:
-        text = Description("was probably removed from the cluster, because its peers close all its connections", detail)
+        text = Description(
+            "was probably removed from the cluster or its trust store, because its peers close all its connections",
+            detail,
+        )
         advice = Advice("check the member list and the trusted certificates on another member")
         return _finding("not_contacted", name, text, advice)
     if own.resolved and view.attempts.other_host is not None:

@@ -188,7 +188,7 @@ def _faults(
         if kind.headline:
             yield Step(kind.headline, finding.action)
         elif covered.isdisjoint(finding.servers):
-            is_either_end = finding.kind == "retransmissions" and len(finding.servers) == 2
+            is_either_end = finding.kind in ("retransmissions", "large_packets_lost") and len(finding.servers) == 2
             remedy = None if kind.may_be_stranger or is_either_end else _remedy(facts, finding)
             yield _with_reason(finding) if remedy is None else _about(finding.servers[0], remedy)
             covered.update(finding.servers[:1])

@@ -224,7 +224,9 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         steps = tuple(step._replace(fault="") if step.fault == reason else step for step in steps)  # say it once
         known = known._replace(remarks=() if steps else tuple(clues(facts, findings)))
         warnings = [lost for view in facts.hosts if (lost := _probed_quorum(facts, view))]
-        return known._replace(reason=reason, next_step=_joined((*steps, *warnings[:1])) or advice)
+        return known._replace(
+            reason=reason, next_step=_joined((*(steps or [Step("", advice)]), *warnings[:1])) or advice
+        )
     if not steps and (unsure := _unsure(facts, found, known, found.leader.leader, findings)) is not None:
         return unsure
     if found.state == "unknown" and found.members.lacking:
@@ -269,9 +271,10 @@ def _probed_quorum(facts: ClusterFacts, view: HostView) -> Step | None:
         is_lost = voters and len(voters - failed) < majority(len(voters))
         if is_lost:
             return Step("too few voters respond, so quorum is probably lost", "")
-        is_waiting = view.server in voters - failed and any(
-            probe.outcome != "responded" for name, probe in view.probes if name in failed
+        has_bad_peer = any(
+            not view.responds(name) or probe.is_api_unavailable for name, probe in view.probes if name != view.server
         )
+        is_waiting = view.server in voters - failed and has_bad_peer
         return Step("this member sees no leader", "") if is_waiting else None
     if not view.probes or has_responding_quorum(facts, view):
         return None

@@ -190,6 +190,8 @@ class Inspection(NamedTuple):
     """If routes were missing earlier: the last facts that showed it, and when the routes were back."""
     reopened: tuple[tuple[str, Place], ...] = ()
     """The addresses that refused an earlier probe, and since when they have responded."""
+    paused: Place | None = None
+    """The last earlier inspection that found the process stopped or frozen."""
 
     def followed_by(self, facts: HostFacts, place: Place) -> Inspection:
         """Return the next inspection of the same host."""
@@ -198,7 +200,8 @@ class Inspection(NamedTuple):
         since = dict(self.reopened) | refused
         responding = (probe.address for probe in facts.probes or () if probe.outcome == "responded")
         reopened = tuple((address, since[address]) for address in responding if address in since)
-        return Inspection(facts, self.first, place, restored, reopened)
+        paused = self.place if self.facts.process and self.facts.process.is_paused else self.paused
+        return Inspection(facts, self.first, place, restored, reopened, paused)
 
 
 def newest_members(inspections: Iterable[Inspection]) -> tuple[Member, ...]:

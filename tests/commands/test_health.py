@@ -40,7 +40,7 @@ LINES = {
     "tls-joined-late": "healthy: server 10.77.0.1 is probably leader; 3/3 servers up; can tolerate 1 failure "
     "(estimated from encrypted traffic)",
     "leader-disk-slow": "degraded: server 1 is leader (term 3, since 08:13:34); 3/3 servers up; can tolerate 1 "
-    "failure; writes are slow: check the disk of server 1",
+    "failure; writes are slow: check the disk of server 1 with `iostat -x`",
     # A server is missing
     "handover": "degraded: server 1 is leader (term 3, since 13:19:21); 2/3 servers up; one more failure loses "
     "quorum; server 10.77.0.2 is down: start it",

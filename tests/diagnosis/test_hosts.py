@@ -457,6 +457,11 @@ def test_a_transfer_from_a_stranger_in_the_past_or_to_a_spare_shows_no_leader(ca
     assert "transfer" not in run("health", capture(host(4, (*THREE, role), {}), _transfer(source, seconds))).out
 
 
+def test_a_new_member_receives_its_log_before_it_learns_of_its_promotion(capture):
+    facts = host(4, (*THREE, "spare"), recent_starts=1)
+    assert "still receiving" in health(capture(facts, _transfer("10.0.0.1", 10)))["reason"]
+
+
 def test_a_member_whose_name_has_a_new_address_names_the_old_one(capture):
     facts = _named(host(3, probes={}, process=RUNNING._replace(is_contacted=False)), ("10.0.0.33",))
     file = capture(facts._replace(own=facts.members[2]), _attempts("10.0.0.1", "10.0.0.3"))

@@ -23,6 +23,10 @@ from tests.support.paths import TEST_DATA
         ("leader-drops-syns", "server node3 cannot reach server node1", "path to it"),
         # The leader's certificate was deleted from the trust store, so its API heartbeats get status 403.
         ("leader-untrusted", "check the leader's log, certificate", "`health` there"),
+        # Member 3's firewall made its join fail. The leader is the only voter, and commits.
+        ("firewalled-join", "check the firewall", "no leader:"),
+        # At member 2. The path of member 1 loses large packets.
+        ("mtu-at-peer", "from server 10.77.0.1 to server 10.77.0.2", "path to it"),
         # Member 2 is killed, and member 3 has a wrong id.
         ("wrong-id-and-down", "sees no leader", "is leader"),
     ],

@@ -2,8 +2,13 @@
 
 import pytest
 
+from raft_dissect import analyze
+from raft_dissect.commands.referral import began_late
+from raft_dissect.results.condition import conditions
 from raft_dissect.values.host import Load
+from tests.support.build.heartbeats import beat
 from tests.support.build.hosts import LEADING, RUNNING, host, write_inspected
+from tests.support.build.scripts import Script
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
@@ -73,3 +78,28 @@ def test_load_explains_trouble_but_is_no_fault(tmp_path, fields, hint):
 def test_a_sole_voter_that_hardly_gets_a_cpu_is_not_healthy(tmp_path):
     facts = host(1, ("voter",), process=RUNNING._replace(load=Load(waiting_percent=99)))
     assert run("health", write_inspected(tmp_path, facts)).code == 12
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        # The leader gets SIGSTOP for 4 s in every 7 s.
+        ("paused-leader", "server 10.77.0.3 was paused"),
+        # Only the leader's disk is limited, to 4 IOPS.
+        ("slow-leader-disk", "check the disk and the load of server 10.77.0.1"),
+        # Clients hold the write lock for 5 s, one after another.
+        ("long-transactions", "database is locked"),
+        # At a follower. All members write snapshots of 57 MiB at 8 MB/s.
+        ("snapshot-stall", "snapshot of 57"),
+    ],
+)
+def test_intermittent_trouble_is_named_although_writes_succeed_in_between(name, expected):
+    said = line(name)
+    assert said.startswith("unknown: ")
+    assert expected in said
+
+
+@pytest.mark.parametrize(("first_ms", "is_late"), [(0, False), (3000, True)])
+def test_a_check_continues_if_its_first_heartbeat_was_late(tmp_path, first_ms, is_late):
+    report = analyze(write_inspected(tmp_path, host(1), beat(Script(), first_ms, 5000, 2, 3).packets(), seconds=5))
+    assert began_late(report, conditions(report)) == is_late

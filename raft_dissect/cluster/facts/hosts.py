@@ -64,6 +64,8 @@ class HostView(NamedTuple):
     """The peers that refused an earlier probe, and since when they have responded."""
     unanswering: tuple[ServerName, ...] = ()
     """The peers that complete TLS handshakes, but leave the first request of each new dqlite client unanswered."""
+    was_paused: bool = False
+    """Whether an inspection of the last few seconds found the local process stopped or frozen."""
 
     @property
     def unrouted(self) -> tuple[ServerName, ...]:

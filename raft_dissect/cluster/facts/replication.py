@@ -243,6 +243,7 @@ class WriteDoubt(NamedTuple):
         "slow",
         "unanswered",
         "failing",
+        "locked",
         "dropped",
         "incomplete",
         "idle",

@@ -147,7 +147,8 @@ def _transfer_from(
 ) -> ServerName | None:
     """Return the peer that has been saturating a connection to the local server, which sends no response on it."""
     own, peers = view.facts.own, _peers(view, listed)
-    if own is None or view.is_spare or view.is_stopped:
+    is_idle = view.is_spare and not view.facts.recent_starts  # a new member learns of its promotion from the transfer
+    if own is None or is_idle or view.is_stopped:
         return None
     addresses = {(canonical(host), split(own.address)[1]) for host in own.hosts}
     senders = (

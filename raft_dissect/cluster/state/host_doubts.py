@@ -55,11 +55,15 @@ def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
 
 
 def _stalls(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
-    """Return a doubt if separate writes have stalled recently, even though the latest ones were fast."""
+    """Return a doubt if separate writes or a commit have stalled recently, even though the latest ones were fast."""
     least_ns = SLOW_NS + network_seconds(leader, facts, evidence) * 1e9
     stalls = (stall for name, clients in evidence.clients if name == leader for stall in clients.stalls)
     longest = _longest_repeated(stalls, least_ns, evidence)
-    return WriteDoubt("stalling", longest) if longest else None
+    if longest:
+        return WriteDoubt("stalling", longest)
+    commits = (stall for stall in facts.commit_stalls if is_recent(stall.last.time_ns, evidence.end.time_ns))
+    longest = max(((stall.last.time_ns - stall.begun.time_ns) / 1e9 for stall in commits), default=0)
+    return WriteDoubt("slow", longest) if longest else None
 
 
 def _queues(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:

@@ -69,7 +69,9 @@ class _Periods:
         if is_open and any(has_no_quorum(self._facts, view) for view in self._facts.hosts):
             return _since_sole_voter_stopped(self._facts, gap)
         if is_open and any(view.is_outsider or is_unreachable(self._facts, view) for view in self._facts.hosts):
-            is_proven = _no_connected_quorum(self._facts, self._unprobed(gap), gap, self._evidence)
+            # A member that has never heard from a leader lists itself as a voter, although the others may not.
+            has_joined = all(view.facts.term or view.facts.configuration_index for view in self._facts.hosts)
+            is_proven = has_joined and _no_connected_quorum(self._facts, self._unprobed(gap), gap, self._evidence)
             return gap if is_proven else doubt or "one_place"
         verdict = self._verdict(gap) if is_open else None
         if verdict:

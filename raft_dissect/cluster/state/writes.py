@@ -35,7 +35,7 @@ _QUEUE_SECONDS = 0.1
 _CONTENDED = 50
 """So many lock failures are more than the retries of the clients that one transaction delays."""
 _REPEATED = 4
-"""So many slow statements in a row are more than the clients that one stall usually delays."""
+"""So many slow statements out of twice as many are more than the clients that one stall usually delays."""
 
 
 def with_writes(facts: ClusterFacts, evidence: Evidence, progresses: Sequence[Progress]) -> ClusterFacts:
@@ -221,12 +221,15 @@ def _slow(
     if slow and stalls_commits(facts, leader, slow, evidence.end):
         is_repeated = any(run.is_repeated for run in slow.values())
         yield WriteDoubt("slow", min(run.mean_seconds for run in slow.values()), is_repeated=is_repeated)
-    for clients in activities:
-        if clients.latencies and clients.latencies[-1] >= SLOW_NS and is_recent(clients.written.last_ns, end_ns):
-            network = network_seconds(leader, facts, evidence)
-            are_slow = [latency - network * 1e9 >= SLOW_NS for latency in [*clients.latencies][-_REPEATED:]]
-            if are_slow[-1]:
-                yield WriteDoubt("slow", clients.latencies[-1] / 1e9, is_repeated=sum(are_slow) == _REPEATED)
+    for clients in (clients for clients in activities if is_recent(clients.written.last_ns, end_ns)):
+        latest = [*clients.latencies][-2 * _REPEATED :]
+        if max(latest, default=0) < SLOW_NS:
+            continue
+        least_ns = SLOW_NS + network_seconds(leader, facts, evidence) * 1e9
+        slow_ns = [latency for latency in latest if latency >= least_ns]
+        is_repeated = len(slow_ns) >= _REPEATED
+        if latest[-1] >= least_ns / (2 if is_repeated else 1):  # a slow disk's latency varies
+            yield WriteDoubt("slow", slow_ns[-1] / 1e9, is_repeated=is_repeated)
 
 
 def is_recent(time_ns: int, end_ns: int) -> bool:
@@ -245,7 +248,8 @@ def _failing(clients: ServerActivity, facts: ClusterFacts, end_ns: int) -> Itera
         if (is_unresolved and not is_released) or (
             run.fault == "storage" and end_ns - latest_ns <= thresholds.FAILING_NS
         ):
-            yield WriteDoubt("failing", (end_ns - run.first.time_ns) / 1e9)
+            is_held = run.fault == "locked" and holder is not None and not any(_unanswered(clients))
+            yield WriteDoubt("locked" if is_held else "failing", (end_ns - run.first.time_ns) / 1e9)
 
 
 def _unanswered(clients: ServerActivity) -> Iterator[int]:
