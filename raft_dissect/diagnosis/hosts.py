@@ -68,7 +68,7 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
         yield _finding("misconfigured", name, text, Advice("read `raft-dissect explain membership`"))
     if host.unusable_file is not None:
         text = Description(
-            f"has an empty, outdated or damaged {host.unusable_file}", "its application cannot find the leader"
+            f"has an outdated, empty or damaged {host.unusable_file}", "its application cannot find the leader"
         )
         advice = Advice("copy that file from another member", f"The server reads it at its next start. {SAFE_RESTART}")
         yield _finding("misconfigured", name, text, advice)

@@ -109,10 +109,12 @@ def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
     A check of the hosts lasts only seconds, so a fault that has ended in it is likely to recur.
     """
     found: dict[str, Step] = {}
+    named = {name for finding in findings if is_ongoing(finding) for name in finding.servers[:1]}
     for finding in findings:
         is_slow_path = (finding.kind, finding.severity) == ("slow_network", "warning")
         kind = KINDS[finding.kind]
-        is_said = is_ongoing(finding) or kind.of_capture or (kind.subject == "latency" and not finding.ended)
+        is_covered = not finding.ended and (kind.subject == "latency" or not named.isdisjoint(finding.servers))
+        is_said = is_ongoing(finding) or kind.of_capture or is_covered
         if is_slow_path or (facts.hosts and finding.severity != "note" and not is_said):
             figures = (" (", finding.detail, ")") if is_slow_path else ()
             found.setdefault(finding.kind, Step(joined("", (finding.summary, *figures)), finding.action))
