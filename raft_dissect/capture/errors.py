@@ -29,3 +29,7 @@ class UnavailableError(CaptureError):
         super().__init__(path, problem)
         self.advice = advice
         """Alternative remedies, each sufficient by itself, with the exact commands."""
+
+
+class ProcessGoneError(CaptureError):
+    """The process to capture does not exist, or exited while the capture was being set up."""

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 import time
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
+from copy import copy
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.capture.errors import ProcessGoneError
 from raft_dissect.commands.arguments import add_command, add_json
 from raft_dissect.commands.capturing import (
     add_sources,
@@ -66,6 +68,7 @@ _DISK_SECONDS = 5.0
 """The part of the watch for the check of a stopped server's directory. The probes follow it."""
 _MAX_START_SECONDS = 5.0
 """A process that is older than this when the command begins was another program before, such as a shell."""
+_ATTEMPTS = 3
 _WAIT_SECONDS = 300.0
 _OF_HOST = ("--local", "--probe", "--write", "--data-dir")
 _HISTORY_NS = 600_000_000_000
@@ -167,6 +170,9 @@ def run(options: argparse.Namespace) -> int:
     if options.seconds and options.wait:
         usage("--for cannot be combined with --wait")
     _check_host_options(options)
+    for _ in range(_ATTEMPTS - 1):  # a server in a restart loop may exit between its detection and its capture
+        with suppress(ProcessGoneError):
+            return _capture(copy(options))
     return _capture(options)
 
 

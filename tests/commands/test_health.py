@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
+from unittest.mock import Mock
 
 import pytest
 
 from raft_dissect import analyze
 from raft_dissect.capture import open_capture
+from raft_dissect.capture.errors import ProcessGoneError
 from raft_dissect.cluster.state.health import health
 from raft_dissect.report.health import health_lines, health_record
 from raft_dissect.report.names import names_in
@@ -298,3 +300,11 @@ def test_fewer_visible_servers_than_expected_give_unknown(tmp_path: Path) -> Non
 )
 def test_a_usage_error_has_a_different_exit_code_than_any_state(arguments: list[str]) -> None:
     assert run("health", *arguments).code == 2
+
+
+@pytest.mark.parametrize(("exits", "is_checked"), [(2, True), (3, False)])
+def test_a_server_that_exits_during_the_set_up_is_detected_again(monkeypatch, exits, is_checked):
+    outcomes = [ProcessGoneError("7", "there is no such process")] * exits + [10]
+    monkeypatch.setattr("raft_dissect.commands.health._capture", Mock(side_effect=outcomes))
+    done = run("health")
+    assert (done.code == 10, "no such process" in done.err) == (is_checked, not is_checked)

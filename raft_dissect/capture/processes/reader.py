@@ -7,7 +7,7 @@ import time
 from typing import TYPE_CHECKING
 
 from raft_dissect.capture.drops import PendingDrops, discarded, dropped
-from raft_dissect.capture.errors import CaptureError
+from raft_dissect.capture.errors import ProcessGoneError
 from raft_dissect.capture.interfaces.live import RING_SIZE
 from raft_dissect.capture.processes.conversations import Conversations
 from raft_dissect.capture.processes.finding import KNOWN, is_running, name_of, processes_of, service_of
@@ -238,7 +238,7 @@ class ProcessReader:
             raise refused(self.name, error) from error
         except OSError as error:  # the process has exited
             if must_exist:
-                raise CaptureError(str(process), "there is no such process") from error
+                raise ProcessGoneError(str(process), "there is no such process") from error
 
     def _exited(self, process: int, time_ns: int) -> None:
         self._has_seen_process = True
