@@ -636,3 +636,10 @@ def test_upgraded_server_is_identified_by_its_current_wire_format() -> None:
     script.layout = "w-0.22.1"
     server = next(server for server in script.result(2, 1, 2, 1).facts().servers if server.name == 2)
     assert (server.family, "v0.9.0" in server.releases) == ("cowsql", False)
+
+
+@pytest.mark.parametrize(("is_killed", "outcome"), [(False, "in_progress"), (True, "cut")])
+def test_the_end_of_the_capture_does_not_interrupt_a_snapshot(is_killed, outcome):
+    script = snapshot(Script().append(1, 2, 2, (1, 1)).append(1, 3, 2, (1, 1)), cut=1000)
+    (fact,) = (script.kill(1) if is_killed else script).facts().snapshots
+    assert fact.outcome == outcome

@@ -12,6 +12,7 @@ from raft_dissect.cluster.replication.progress import Progress
 from raft_dissect.cluster.replication.recent import RecentTerms
 from raft_dissect.cluster.replication.silences import Silences
 from raft_dissect.cluster.tail import tail_since
+from raft_dissect.cluster.thresholds import BLOCKED_NS
 from raft_dissect.wire import table
 from raft_dissect.wire.codec import APPEND_ENTRIES_HEAD, ENTRY_STRUCT
 
@@ -49,6 +50,7 @@ class _Transfer:
         If the follower accepted that request, the snapshot was unnecessary.
         """
         self.outcome: SnapshotOutcome | None = None if finished is not None else "cut"
+        self.is_connected = True
 
     @property
     def last_index(self) -> int | None:
@@ -283,6 +285,9 @@ class Replication:
             answered.progress.waive_responses()
 
     def closed(self, sender: Server, receiver: Server) -> None:
+        for transfer in self._transfers[-_MAX_PENDING:]:
+            if transfer.leader is sender and transfer.follower is receiver:
+                transfer.is_connected = False
         self._opened -= {(sender, receiver), (receiver, sender)}
         if pair := self._pairs.get((sender, receiver)):
             pair.progress.closed()
@@ -364,6 +369,8 @@ def _fact(transfer: _Transfer, end: Place) -> Snapshot:
         recent = end.time_ns - message.place.time_ns < _PENDING_NS
         over: SnapshotOutcome = "unanswered" if transfer.answered is None else "installed"
         outcome = "in_progress" if recent else over
+    elif outcome == "cut" and transfer.is_connected and end.time_ns - message.place.time_ns < BLOCKED_NS:
+        outcome = "in_progress"  # the capture has ended, not the transfer
     return Snapshot(
         transfer.leader.name,
         transfer.follower.name,
