@@ -111,6 +111,8 @@ def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> S
     fault = template.format(duration(doubt.seconds), server=suspect)
     if doubt.kind in _CHECKS:
         return Step(fault, _CHECKS[doubt.kind].format(server=suspect))
+    if doubt.kind == "behind" and doubt.is_repeated:
+        return Step(fault, f"check the disk and the load of {suspect}, and the bandwidth to it")
     slow = [name for name, run in current_slow_stores(facts).items() if run.is_repeated]
     if doubt.server is None and (slow or doubt.is_repeated):
         slow.append(leader)  # the followers hide the leader's own disk

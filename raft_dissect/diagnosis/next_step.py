@@ -115,7 +115,8 @@ def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
         kind = KINDS[finding.kind]
         is_covered = not finding.ended and (kind.subject == "latency" or not named.isdisjoint(finding.servers))
         is_said = is_ongoing(finding) or kind.of_capture or is_covered
-        if is_slow_path or (facts.hosts and finding.severity != "note" and not is_said):
+        is_notable = finding.severity != "note" or (kind.subject == "writes" and facts.write_doubt is None)
+        if is_slow_path or (facts.hosts and is_notable and not is_said):
             figures = (" (", finding.detail, ")") if is_slow_path else ()
             found.setdefault(finding.kind, Step(joined("", (finding.summary, *figures)), finding.action))
     return [step.text for step in (*found.values(), *chain.from_iterable(map(_failing_joins, facts.hosts)))]
@@ -307,7 +308,9 @@ def _about_absence(facts: ClusterFacts, absence: Absence, findings: Sequence[Fin
             return Step(finding.summary, finding.action)
     is_conflict = absence.kind == "hung" and rejection_before(facts, absence) is not None
     default = Step("is hung after it rejected entries", "check its log") if is_conflict else _ABSENCES[absence.kind]
-    if absence.kind == "down" and facts.hosts:  # a refusal looks the same if it cannot start, or has been reinstalled
+    if absence.kind == "down" and any(view.server == absence.server for view in facts.hosts):
+        default = default._replace(action="check its log, and start it")
+    elif absence.kind == "down" and facts.hosts:  # a refusal looks the same if it cannot start, or has been reinstalled
         default = default._replace(action="start it, or run `sudo raft-dissect health` there to see why")
     elif absence.kind == "unresponsive" and absence.evidence == "refused":
         default = Step("refuses connections", "start it, or if it is running, check its listener and its address")

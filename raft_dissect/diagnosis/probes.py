@@ -187,7 +187,7 @@ def _failed_probe(facts: ClusterFacts, view: HostView, name: ServerName, probe: 
     if role == "spare" and name != view.server and probe.outcome != "stalled":
         action += ", or remove this spare from the cluster if it has left"
     elif role == "standby" and name != view.server and probe.outcome == "refused":
-        action += ", and check whether it was reinstalled"
+        action += ", and check whether it was reinstalled or only stopped"
     text = Description(f"{server(name)} {fault}", detail, quorum_impact(facts, name) if is_absent else "")
     return _warning("probe_failed", [name], text, Advice(action))
 

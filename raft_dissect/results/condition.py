@@ -224,6 +224,8 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         steps = tuple(step._replace(fault="") if step.fault == reason else step for step in steps)  # say it once
         known = known._replace(remarks=() if steps else tuple(clues(facts, findings)))
         warnings = [lost for view in facts.hosts if (lost := _probed_quorum(facts, view))]
+        if steps and steps[0].is_direct and any(_is_waiting_voter(facts, view) for view in facts.hosts):
+            warnings.append(Step("this member sees no leader", ""))
         return known._replace(
             reason=reason, next_step=_joined((*(steps or [Step("", advice)]), *warnings[:1])) or advice
         )
@@ -262,6 +264,13 @@ def _is_broken_voter(facts: ClusterFacts, view: HostView, findings: Sequence[Fin
     return is_broken and view.server in voters_of(facts) and has_responding_quorum(facts, view)
 
 
+def _is_waiting_voter(facts: ClusterFacts, view: HostView) -> bool:
+    """Whether a running voter has a faulty peer. The peer's fault alone does not say that the leader is missing."""
+    peers = ((name, probe) for name, probe in view.probes if name != view.server)
+    has_faulty_peer = any(not view.responds(name) or probe.is_api_unavailable for name, probe in peers)
+    return has_faulty_peer and view.server in voters_of(facts) and view.own_probe == "responded"
+
+
 def _probed_quorum(facts: ClusterFacts, view: HostView) -> Step | None:
     """Warn of a lost quorum that is not proven: Raft may outlive a stalled handshake, and stored roles may be stale."""
     voters = {*voters_of(facts)}  # a joining server knows no roles
@@ -269,13 +278,7 @@ def _probed_quorum(facts: ClusterFacts, view: HostView) -> Step | None:
         failed = {name for name, probe in view.probes if probe.outcome in ("refused", "stalled")}
         failed |= {absence.server for absence in facts.absences if absence.kind == "hung" and absence.is_current}
         is_lost = voters and len(voters - failed) < majority(len(voters))
-        if is_lost:
-            return Step("too few voters respond, so quorum is probably lost", "")
-        has_bad_peer = any(
-            not view.responds(name) or probe.is_api_unavailable for name, probe in view.probes if name != view.server
-        )
-        is_waiting = view.server in voters - failed and has_bad_peer
-        return Step("this member sees no leader", "") if is_waiting else None
+        return Step("too few voters respond, so quorum is probably lost", "") if is_lost else None
     if not view.probes or has_responding_quorum(facts, view):
         return None
     if reaches_a_peer(view):

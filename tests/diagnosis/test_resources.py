@@ -89,6 +89,8 @@ def test_a_sole_voter_that_hardly_gets_a_cpu_is_not_healthy(tmp_path):
         ("slow-leader-disk", "check the disk and the load of server 10.77.0.1"),
         # Clients hold the write lock for 5 s, one after another.
         ("long-transactions", "database is locked"),
+        # At the leader, anonymized. The disk of member 3 is limited to 3 IOPS, so it acknowledges in batches, 4 s late.
+        ("steady-lag", "has been lagging for at least 5.1 s; check the disk"),
         # At a follower. All members write snapshots of 57 MiB at 8 MB/s.
         ("snapshot-stall", "snapshot of 57"),
     ],
@@ -103,3 +105,8 @@ def test_intermittent_trouble_is_named_although_writes_succeed_in_between(name, 
 def test_a_check_continues_if_its_first_heartbeat_was_late(tmp_path, first_ms, is_late):
     report = analyze(write_inspected(tmp_path, host(1), beat(Script(), first_ms, 5000, 2, 3).packets(), seconds=5))
     assert began_late(report, conditions(report)) == is_late
+
+
+def test_a_healthy_line_mentions_lock_failures_that_a_client_may_not_retry():
+    """Other clients keep holding the lock for 100 ms, so that half of the lease renewals fail."""
+    assert "statements found the database locked" in line("short-transactions")

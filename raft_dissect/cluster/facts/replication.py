@@ -272,7 +272,7 @@ class WriteDoubt(NamedTuple):
     server: ServerName | None = None
     """The server that the doubt is about, unless that is the leader."""
     is_repeated: bool = False
-    """With `slow`: whether it rests on more than a single stall."""
+    """With `slow` and `behind`: whether it rests on more than a single stall."""
 
 
 class Written(NamedTuple):

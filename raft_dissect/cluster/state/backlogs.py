@@ -157,10 +157,10 @@ def from_responses(pairs: Iterable[tuple[ServerName, ServerName, Sequence[Lag]]]
 
 
 def unproven_lag_seconds(lags: Sequence[Lag], end: Place) -> float | None:
-    """Return how long a follower has been seen to be behind, if that is notable, but too short for a backlog."""
+    """Return how long a follower has been seen to be behind, if that is notable. It need not have a backlog."""
     behind = _still_behind(lags, end)
     span_ns = behind[-1].place.time_ns - behind[0].place.time_ns if behind else 0
-    return span_ns / SECOND_NS if thresholds.JUST_NOW_NS <= span_ns < _LONG_BEHIND_NS else None
+    return span_ns / SECOND_NS if span_ns >= thresholds.JUST_NOW_NS else None
 
 
 def _still_behind(lags: Sequence[Lag], end: Place) -> list[Lag]:

@@ -115,7 +115,8 @@ def _losses(evidence: Evidence) -> WriteDoubt | None:
 def _of_follower(facts: ClusterFacts, evidence: Evidence, name: ServerName | None) -> WriteDoubt | None:
     """Judge a follower by its own writes, because it cannot see whether the others are faster."""
     if name is not None and (run := current_slow_stores(facts).get(name)) is not None:
-        return WriteDoubt("slow", run.mean_seconds, name, run.is_repeated)
+        is_lagging = any(doubt.server == name and doubt.is_repeated for doubt in filter(None, [facts.write_doubt]))
+        return None if is_lagging else WriteDoubt("slow", run.mean_seconds, name, run.is_repeated)
     end_ns = evidence.end.time_ns
     for pair in facts.replication:
         since_ns = pair.behind_since_ns if pair.follower == name else None

@@ -77,10 +77,11 @@ def _commit_stalls(facts: ClusterFacts, evidence: Evidence, progresses: Sequence
 def _lags(facts: ClusterFacts, evidence: Evidence, progresses: Sequence[Progress]) -> Iterator[WriteDoubt]:
     """Yield the responding followers that may have a backlog, which a few more seconds would show."""
     pairs = [(pair.leader, pair.follower, pair.lag) for pair in facts.replication if pair.behind and pair.responded]
+    slow = {name for name, run in current_slow_stores(facts).items() if run.is_repeated}  # named as slow instead
     for leader, follower, lags in (*pairs, *lags_without_requests(progresses, evidence.end)):
-        is_current = facts.current_leader is not None and facts.current_leader.leader == leader
+        is_current = facts.current_leader is not None and facts.current_leader.leader == leader and follower not in slow
         if is_current and is_sending(facts, follower) and (seconds := unproven_lag_seconds(lags, evidence.end)):
-            yield WriteDoubt("behind", seconds, follower)
+            yield WriteDoubt("behind", seconds, follower, is_repeated=seconds * 1e9 >= thresholds.FAILING_NS)
 
 
 def with_estimated_writes(facts: ClusterFacts, evidence: Evidence, links: Iterable[EncryptedLink]) -> ClusterFacts:
