@@ -88,7 +88,7 @@ def _longest_repeated(waits: Iterable[tuple[int, int]], least_ns: float, evidenc
 def _pauses(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
     """Return a doubt if the current leader's heartbeats have paused.
 
-    A starved leader looks like one with slow timers, but LXD and Incus always use the default ones.
+    A starved leader looks like one with slow timers, but LXD and Incus are assumed to use the default ones.
     """
     is_lxd = any(view.facts.log_idle_seconds is not None for view in facts.hosts)
     if facts.current_leader is None or not (is_lxd or facts.election_timeout_bounds[1]):
