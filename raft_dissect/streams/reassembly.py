@@ -167,6 +167,8 @@ class Reassembly(ReassemblyState):
     def start(self, sequence: int) -> None:
         """Process a SYN. A later SYN may replace it until the first data arrives."""
         is_new = not self.has_data
+        if is_new and self.origin == _UNKNOWN:
+            self.acknowledged = _UNKNOWN  # it may be from an earlier connection with the same ports
         self.origin = self.position(sequence) + 1
         self._sink.start(self.origin)
         if is_new or self.next == _UNKNOWN:
@@ -175,8 +177,7 @@ class Reassembly(ReassemblyState):
 
     def acknowledge(self, sequence: int) -> None:
         """Process the receiver's acknowledgement number."""
-        if self._reference != _UNKNOWN:
-            self.acknowledged = max(self.acknowledged, self.position(sequence))
+        self.acknowledged = max(self.acknowledged, self.position(sequence))
 
     def receive(self, received: Chunk, segment: Segment, before: Place) -> None:
         """Process a segment's bytes, and deliver all contiguous data. `before` is the previous packet with data."""

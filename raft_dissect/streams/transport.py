@@ -41,7 +41,7 @@ class Unacknowledged:
 
     def __init__(self, begin: int, since: Place, stamp: int) -> None:
         self.begin = begin
-        """Position of its first byte. It can move back, because a tail loss probe resends the last segment first."""
+        """Position of its first missing byte. It can move back, because a tail loss probe resends the last segment."""
         self.since = since
         """Its first transmission."""
         self.stamp = stamp
@@ -186,16 +186,18 @@ class Transport:
             self._report_lost_ack(direction, place)
             return
         direction.activity.confirm_pause(place.time_ns)  # a later hole is data from before the capture, not a drop
+        # If the sender missed an ACK, it repeats bytes that have arrived. Keep-alives acknowledge those again.
+        begin = max(position, direction.reassembly.acknowledged)
         waits = direction.unacknowledged
         if waits is None:
             # In a capture without ACKs the timed segment may have been acknowledged long ago.
             timed = UNKNOWN not in (direction.timed, direction.reassembly.acknowledged)
             since = Place(direction.timed_ns, direction.timed_frame, direction.timed_file) if timed else direction.last
-            waits = direction.unacknowledged = Unacknowledged(position, since, segment.stamp)
+            waits = direction.unacknowledged = Unacknowledged(begin, since, segment.stamp)
             self._observer.stuck(direction, position, size, place)
         if position > waits.begin:
             return
-        waits.begin = position
+        waits.begin = begin
         waits.times += 1
         if place.time_ns - waits.since.time_ns >= _UNANSWERED_NS:
             waits.is_reported = True

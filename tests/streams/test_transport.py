@@ -469,6 +469,17 @@ def test_retransmitting_acknowledged_data_shows_lost_acks() -> None:
     assert frames_of(result, "unheard") == [14]
 
 
+def test_a_keep_alive_that_repeats_a_missed_ack_does_not_end_the_outage() -> None:
+    """The sender's firewall dropped the ACK for 350, so it retransmits from 300."""
+    connection = Connection()
+    timed = [(0, frame) for frame in opened(connection)]
+    timed += [(10, numbered(connection.data(300, DATA[300:350]), 13)), (11, connection.ack(350))]
+    timed += [(12, numbered(connection.data(350, DATA[350:400]), 14))]
+    timed += [(ms, numbered(connection.data(300, DATA[300:400]), 15 + n)) for n, ms in enumerate((210, 610, 1410))]
+    result = captures.run(sent_at(*timed, (3000, connection.ack(350)), (4000, connection.ack(400))))
+    assert [event.last.time_ns for event in events_of_kind(result, "acknowledged")] == [START + 4 * SECOND]
+
+
 # --- Round trips ---
 
 
