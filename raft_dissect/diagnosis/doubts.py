@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.diagnosis.findings import Finding
 
+_LONG_STALL_SECONDS = 2
 _DOUBTS = {
     "slow": "its latest writes took {}",
     "unanswered": "a request has been waiting for {}",
@@ -34,7 +35,7 @@ _DOUBTS = {
     "idle": "its log has not been written for {}, although LXD and Incus store their heartbeats every 10 s by default",
     "no_client": "{server} has no client connection to it, while all other voters send statements",
     "loss": "the members repeatedly retransmitted segments in the last {}",
-    "contended": "most attempts to write fail with `database is locked`",
+    "contended": "at least a third of the attempts to write fail with `database is locked`",
     "distant": "every commit waits for a round-trip time of {}",
     "stalling": "several recent writes stalled for up to {}",
     "queueing": "statements repeatedly waited for up to {}",
@@ -105,7 +106,7 @@ def recent_start(view: HostView) -> Step | None:
 
 
 def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> Step:
-    """Describe a doubt about the latest writes. A disk is named only after more than one stall."""
+    """Describe a doubt about the latest writes. A disk is named only after a long stall, or after several."""
     suspect = server(leader if doubt.server is None else doubt.server)
     template = "one write took {}" if doubt.kind == "slow" and not doubt.is_repeated else _DOUBTS[doubt.kind]
     fault = template.format(duration(doubt.seconds), server=suspect)
@@ -114,6 +115,8 @@ def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> S
     if doubt.kind == "behind" and doubt.is_repeated:
         return Step(fault, f"check the disk and the load of {suspect}, and the bandwidth to it")
     slow = [name for name, run in current_slow_stores(facts).items() if run.is_repeated]
+    if doubt.server is not None and doubt.kind in ("slow", "unanswered") and doubt.seconds >= _LONG_STALL_SECONDS:
+        slow = [doubt.server]
     if doubt.server is None and (slow or doubt.is_repeated):
         slow.append(leader)  # the followers hide the leader's own disk
     disks = f"check the disk{'s' * (len(slow) > 1)} and the load of {servers(slow)}" if slow else ""

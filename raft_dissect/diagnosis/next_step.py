@@ -37,7 +37,7 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
     direct = [finding for finding in _direct(facts, findings) if not _is_remark(finding, health)]
     if not direct:
         return _inferred_steps(facts, health, findings)
-    steps = [Step(finding.summary, finding.action, is_direct=True) for finding in direct]
+    steps = [step._replace(is_direct=True) for step in _grouped(direct)]
     covered = {name for finding in direct for name in finding.servers if KINDS[finding.kind].subject != "certificate"}
     if health.state == "no_leader" and health.members.lacking:
         return tuple(_towards_a_quorum(health.members, direct))
@@ -83,11 +83,11 @@ def remarks(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) ->
 
 
 def _grouped(findings: Sequence[Finding]) -> Iterator[Step]:
-    """Yield a step for each finding, but only one for the failed probes that have the same outcome and advice."""
+    """Yield a step for each finding, but only one for all offline members, or for probes that failed alike."""
     groups: dict[object, list[Finding]] = {}
     for number, finding in enumerate(findings):
         key = (finding.detail, finding.action) if finding.kind == "probe_failed" and finding.detail else number
-        groups.setdefault(key, []).append(finding)
+        groups.setdefault(finding.action if finding.kind == "member_offline" else key, []).append(finding)
     for first, *others in groups.values():
         also = f" (likewise {servers([other.servers[0] for other in others])})" if others else ""
         yield Step(joined("", (first.summary, also)), first.action)

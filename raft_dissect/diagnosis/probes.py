@@ -280,7 +280,7 @@ def _date(seconds: int | None) -> str:
 
 def _unready(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     """Yield the daemons that serve no requests. Without a leader, no daemon can finish its start."""
-    names = sorted((name for name, probe in view.probes if probe.is_api_unavailable), key=str)
+    names = sorted({name for name, probe in view.probes if probe.is_api_unavailable} - {*view.strangers}, key=str)
     if view.server in names and not (view.is_spare or has_leader(facts, view)):
         names.remove(view.server)
     is_served = any(probe.api_status == _HTTP_OK for _, probe in view.probes)

@@ -346,7 +346,7 @@ class Dissection:
             self._encrypted.feed(() if self._is_before_period else observations.records)
             observations.clients.take_records(observations.records)
             if self.inspections:
-                observations.clients.leader_requests.take_records(observations.records)
+                observations.clients.time_requests(observations.records)
             observations.records.clear()
 
     @property

@@ -12,12 +12,13 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.observed.activity import Activity
 from raft_dissect.observed.leader_requests import WORD_RECORDS, LeaderRequests
+from raft_dissect.observed.statement_waits import StatementWaits
 from raft_dissect.util.bounded import put
 from raft_dissect.values.messages import Place
 from raft_dissect.wire.table import DQLITE_REQUESTS
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from raft_dissect.observed.observations import ObservedConnection, TlsRecord
     from raft_dissect.values.messages import Stream
@@ -328,7 +329,7 @@ class ClientActivity:
         self.large_ns: dict[str, int] = {}
         """The time at which each host last sent a TLS record large enough to hold a log entry."""
         self.leader_requests = LeaderRequests()
-        """Tracked only in captures with facts about a host."""
+        self.statement_waits = StatementWaits()
         self._head: TlsRecord | None = None
 
     def server(self, address: str) -> ServerActivity:
@@ -355,6 +356,11 @@ class ClientActivity:
                 if len(self.large_ns) >= _MAX_CONNECTIONS:
                     self.large_ns.clear()
                 self.large_ns[connection.client.host] = record.place.time_ns
+
+    def time_requests(self, records: Sequence[TlsRecord]) -> None:
+        """Match responses to requests, after `take_records`. Only captures with facts about a host are worth it."""
+        self.leader_requests.take_records(records)
+        self.statement_waits.take_records(records, self.encrypted)
 
     def _sent_statement(self, connection: ObservedConnection, place: Place) -> None:
         self.encrypted.pop(connection, None)

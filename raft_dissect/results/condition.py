@@ -311,6 +311,10 @@ def _unsure(
         return known._replace(
             state="unknown", reason=f"{subject}, but {doubt.fault}", next_step=doubt.action, has_doubts=True
         )
+    if follower is not None and (waits := facts.hosts[0].statement_waits):
+        longest = f"{'up to ' * (len(waits) > 1)}{duration(max(waits))}"
+        reason = f"{subject}, but {len(waits)} of its statements waited {longest} for a response"
+        return known._replace(state="unknown", reason=reason, next_step=capture_at(facts, found))
     if follower is not None and found.state == "unknown":
         reason = f"{'' if known.remarks else 'no fault found: '}{subject}; {_sight_of_others(facts.hosts[0], known)}"
         if not (facts.estimated or facts.last_write or any(pair.entries for pair in facts.replication)):

@@ -35,6 +35,8 @@ ProbeOutcome = Literal["responded", "refused", "stalled", "rejected", "unreachab
 - `unreachable`: there is no route, or neighbour discovery failed. `timeout`: nothing answered.
 """
 AioFault = Literal["unsupported", "exhausted"]
+LogFault = Literal["deleted", "moved", "truncated"]
+"""`truncated` means that a start within the last day excluded damaged segments, and all that follow them."""
 Resource = Literal["CPU", "memory", "I/O"]
 
 
@@ -114,6 +116,7 @@ class ServerProcess(NamedTuple):
     """None until it has been measured for a second."""
     snapshot_bytes: int = 0
     """The size of the snapshot that it wrote in the last `RECENT_SECONDS`, or is still writing."""
+    log_fault: LogFault | None = None
 
     @property
     def is_out_of_files(self) -> bool:
@@ -170,6 +173,7 @@ class HostFacts(NamedTuple):
     """The address of another member whose id the local server has, as after a copy of that member's directory."""
     is_reconfigured: bool = False
     """Whether the log of a server that is not running shows a forced recovery."""
+    is_loopback_down: bool = False
 
     def lasting(self) -> HostFacts:
         """Return only the member list, which a long recording repeats in each file."""

@@ -107,6 +107,11 @@ def test_a_check_continues_if_its_first_heartbeat_was_late(tmp_path, first_ms, i
     assert began_late(report, conditions(report)) == is_late
 
 
-def test_a_healthy_line_mentions_lock_failures_that_a_client_may_not_retry():
+def test_steady_lock_failures_rule_out_healthy():
     """Other clients keep holding the lock for 100 ms, so that half of the lease renewals fail."""
-    assert "statements found the database locked" in line("short-transactions")
+    assert line("short-transactions").startswith("unknown: server 10.77.0.1 is leader, but at least a third")
+
+
+def test_a_follower_reports_that_its_encrypted_statements_wait():
+    """Another client repeats a query that blocks the leader for more than 2 s."""
+    assert "of its statements waited up to 2." in line("slow-queries.at2")

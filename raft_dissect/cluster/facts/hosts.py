@@ -7,7 +7,7 @@ from raft_dissect.cluster.facts.servers import ServerName
 from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Member, Place
-from raft_dissect.values.host import SATURATED_PERCENT, HostFacts, Probe, ProbeOutcome
+from raft_dissect.values.host import SATURATED_PERCENT, HostFacts, LogFault, Probe, ProbeOutcome
 
 
 class ListedServer(NamedTuple):
@@ -66,6 +66,8 @@ class HostView(NamedTuple):
     """The peers that complete TLS handshakes, but leave the first request of each new dqlite client unanswered."""
     was_paused: bool = False
     """Whether an inspection of the last few seconds found the local process stopped or frozen."""
+    statement_waits: tuple[float, ...] = ()
+    """The seconds for which this host's recent slow statements waited for a remote leader."""
 
     @property
     def unrouted(self) -> tuple[ServerName, ...]:
@@ -86,6 +88,11 @@ class HostView(NamedTuple):
     def slow_appends_ms(self) -> tuple[int, ...]:
         """The recent stalls of the local server's writes to its log."""
         return () if self.facts.process is None else self.facts.process.slow_appends_ms
+
+    @property
+    def log_fault(self) -> LogFault | None:
+        """What has happened to the log of the running local server."""
+        return None if self.facts.process is None else self.facts.process.log_fault
 
     @property
     def is_starved(self) -> bool:
@@ -135,6 +142,11 @@ class HostView(NamedTuple):
         """Whether the local server is a member that receives no Raft traffic."""
         own = self.facts.own
         return own is not None and own.role == "spare" and own in self.facts.members
+
+    @property
+    def is_sole_voter(self) -> bool:
+        """Whether the local server is the only voter of its own member list."""
+        return [member for member in self.facts.members if member.role == "voter"] == [self.facts.own]
 
     @property
     def is_outsider(self) -> bool:

@@ -264,7 +264,7 @@ class WriteDoubt(NamedTuple):
     With `incomplete`, the capture dropped packets at most this long ago.
     With `idle`, the log of LXD or Incus has not been written for this long. With `no_client`, `server` has had no
     client connection for this long, while all other members sent statements. With `behind`, `server` has been seen to
-    lack many entries for this long. With `loss`, several segments were lost within this time. With `contended`, most
+    lack many entries for this long. With `loss`, several segments were lost within this time. With `contended`, many
     writes find the database locked, and this is 0. With `distant`, this is the round-trip time that commits wait for.
     With `stalling`, several recent writes were slow, and the slowest took this long; `queueing` is the same for any
     statements. With `paused`, no heartbeat was seen for this long. With `starved`, `server` lacks CPU time.

@@ -5,7 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts.hosts import Attempts, HostView
+from raft_dissect.cluster.state.writes import is_recent, least_round_trip
 from raft_dissect.cluster.thresholds import MIN_REFUSALS, RECENT_NS
+from raft_dissect.observed.client_activity import LONG_NS
+from raft_dissect.observed.slow_writes import SLOW_NS
 from raft_dissect.util.addresses import canonical, is_loopback, split
 from raft_dissect.util.units import SECOND_NS
 
@@ -34,7 +37,28 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
         attempts=attempts._replace(rejected_locally=rejected),
         transfer_from=_transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name in _unanswering(evidence, inspected) if name != view.server),
+        statement_waits=_statement_waits(view, facts, evidence, observations),
     )
+
+
+def _statement_waits(
+    view: HostView, facts: ClusterFacts, evidence: Evidence, observations: Observations
+) -> tuple[float, ...]:
+    """Return the waits that neither the round-trip time nor a single brief stall explains."""
+    leadership = facts.current_leader
+    if leadership is None or view.server is None or view.server == leadership.leader:
+        return ()
+    # A write travels to the leader and back, and from there to a follower and back.
+    network_ns = 2 * least_round_trip(evidence.round_trips(view.server, leadership.leader)) * SECOND_NS
+    waits = [
+        (asked_ns, answered_ns)
+        for connection, asked_ns, answered_ns in observations.clients.statement_waits.slow
+        if evidence.directory.at(str(connection.server)) == leadership.leader
+        if is_recent(answered_ns, evidence.end.time_ns) and not evidence.drops.within(asked_ns, answered_ns)
+        if answered_ns - asked_ns >= SLOW_NS + network_ns
+    ]
+    is_notable = any(first >= waits[0][1] or last - first >= LONG_NS for first, last in waits)
+    return tuple((last - first) / SECOND_NS for first, last in waits) if is_notable else ()
 
 
 def _rejected_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:

@@ -32,7 +32,7 @@ _MIN_SAMPLES = 10
 _FEW_SAMPLES = 3
 _QUEUE_SECONDS = 0.1
 """Well above the 40 ms of a delayed ACK."""
-_CONTENDED = 50
+_CONTENDED = 15
 """So many lock failures are more than the retries of the clients that one transaction delays."""
 _REPEATED = 4
 """So many slow statements out of twice as many are more than the clients that one stall usually delays."""
@@ -201,10 +201,10 @@ def _doubts(facts: ClusterFacts, evidence: Evidence) -> Iterator[WriteDoubt]:
 
 
 def _is_contended(clients: ServerActivity, end_ns: int) -> bool:
-    """Whether most writes have failed on the lock, and still do, although it keeps changing hands."""
+    """Whether a third of the writes have failed on the lock, and still do, although it keeps changing hands."""
     times, _, last = clients.locked
     brief = times - sum(run.times for run in clients.runs if run.fault == "locked")
-    return last is not None and end_ns - last.time_ns < LONG_NS and brief >= max(_CONTENDED, clients.writes + 1)
+    return last is not None and end_ns - last.time_ns < LONG_NS and brief >= max(_CONTENDED, clients.writes / 2)
 
 
 def _recent_drops(evidence: Evidence) -> Iterator[WriteDoubt]:
