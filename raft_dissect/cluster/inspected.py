@@ -53,9 +53,15 @@ def current(
         each
         for each in inspections
         if end_ns - each.place.time_ns <= _CURRENT_NS and each.facts != each.facts.lasting()
-        if any(member.address in addresses for member in each.facts.members)
+        if any(member.address in addresses for member in each.facts.members) or _has_lost_files(each)
     ]
     return Inspected(found, members, observations, reach.by_address()) if found else None
+
+
+def _has_lost_files(inspection: Inspection) -> bool:
+    """Whether a running server has no member list, because its directory was deleted."""
+    process = inspection.facts.process
+    return process is not None and process.log_fault == "deleted" and inspection.facts.own is not None
 
 
 def assign(inspected: Inspected | None, analyses: Sequence[Analysis | EncryptedAnalysis]) -> bool:
@@ -64,7 +70,8 @@ def assign(inspected: Inspected | None, analyses: Sequence[Analysis | EncryptedA
         analysis.inspected = None
     if inspected is None:
         return True
-    matches = [sum(each.directory.find(member) is not None for member in inspected.members) for each in analyses]
+    members = inspected.members or [each.facts.own for each in inspected.inspections if each.facts.own]
+    matches = [sum(each.directory.find(member) is not None for member in members) for each in analyses]
     if any(matches):
         analyses[matches.index(max(matches))].inspected = inspected
     return any(matches)

@@ -14,6 +14,7 @@ from raft_dissect.commands.members import add_names
 
 if TYPE_CHECKING:
     import argparse
+    from collections.abc import Iterable
 
     from raft_dissect.capture.capturing import Capturing
     from raft_dissect.capture.detection import Sources
@@ -68,8 +69,21 @@ def find_member(options: argparse.Namespace, deadline: float) -> LocalMember | N
         usage(f"no Raft server is running; select a data directory with --data-dir: {', '.join(folders)}")
     if folders:
         return LocalMember(stopped=folders[0])
+    _refuse_forgetful(scan.servers)
     is_reported = (options.local and not scan.servers) or (options.probe and options.members and not options.local)
     return None if is_reported else LocalMember(detect(options))
+
+
+def _refuse_forgetful(servers: Iterable[LocalServer]) -> None:
+    """Exit if a server only looks standalone."""
+    from raft_dissect.capture.detection.selection import title
+    from raft_dissect.host.log_files import has_forgotten_cluster
+
+    for server in filter(has_forgotten_cluster, servers):
+        usage(
+            f"{title(server)} has no members in its local.db, although its Raft log belongs to a cluster; "
+            "if that file was lost, restore this member's own backup of it, or read `raft-dissect explain membership`"
+        )
 
 
 def _is_wanted(server: LocalServer, options: argparse.Namespace) -> bool:

@@ -49,6 +49,9 @@ def _finding(kind: str, name: ServerName, text: Description, advice: Advice, sev
 def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Member) -> Iterator[Finding]:
     """Yield the faults of the local server, causes before their consequences."""
     host, is_led = view.facts, has_leader(facts, view)
+    yield from _lost_log(view, name)
+    if view.log_fault in ("deleted", "moved"):
+        return  # its member files are gone too
     is_readdressed = host.configured_address is not None and not is_led
     if is_readdressed:
         summary = f"is set to use {host.configured_address}, but the cluster's configuration has {own.address}"
@@ -58,11 +61,7 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
         text = Description(f"does not have its address {own.address}", "no interface of its host has it")
         advice = Advice("restore that address, unless it is translated", "The other members know it only by that one.")
         yield _finding("address_missing", name, text, advice)
-    if view.missing_routes.peers:
-        yield _no_route(facts, view, name)
-    if peers := view.attempts.rejected_locally:
-        text = Description(f"cannot connect to {servers(peers)}", "the attempts are refused before they leave its host")
-        yield _finding("outbound_rejected", name, text, Advice("check the outbound rules of its own firewall"))
+    yield from _network(facts, view, name)
     if (owner := next((other for other, member in facts.listed if member.address == host.id_of), None)) is not None:
         text = Description(f"has the id of {server(owner)}", "its data directory may be a copy of that member's")
         yield _finding("misconfigured", name, text, Advice("read `raft-dissect explain membership`"))
@@ -80,6 +79,17 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
         yield from _connections(facts, view, name, own)
 
 
+def _network(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[Finding]:
+    if view.missing_routes.peers:
+        yield _no_route(facts, view, name)
+    elif view.facts.is_loopback_down:
+        text = Description("cannot be reached from its own host", "the loopback interface is down")
+        yield _finding("no_route", name, text, Advice("run `ip link set lo up`"))
+    if peers := view.attempts.rejected_locally:
+        text = Description(f"cannot connect to {servers(peers)}", "the attempts are refused before they leave its host")
+        yield _finding("outbound_rejected", name, text, Advice("check the outbound rules of its own firewall"))
+
+
 def _no_route(facts: ClusterFacts, view: HostView, name: ServerName) -> Finding:
     """Describe missing routes. If they concern no voter, they affect only those members."""
     fault, action = "no route to", "check `ip route` and `ip link` on its host"
@@ -89,6 +99,25 @@ def _no_route(facts: ClusterFacts, view: HostView, name: ServerName) -> Finding:
     names = peers if {*peers}.isdisjoint(voters_of(facts)) else (name, *peers)
     text = Description(f"{server(name)} {'had' if ended else 'has'} {fault} {servers(peers)}")
     return Finding.of("warning", "no_route", text, Advice(action), names, (), ended)
+
+
+def _lost_log(view: HostView, name: ServerName) -> Iterator[Finding]:
+    """Report a log that is gone, or a truncated one that no other voter can complete."""
+    if view.log_fault == "deleted":
+        text = Description("writes to a Raft log that was deleted", "it loses those entries when it stops")
+        advice = Advice("back up the database before any restart, and read `raft-dissect explain membership`")
+    elif view.log_fault == "moved":
+        text = Description("runs without its data directory", "the directory was moved, so no segment can be created")
+        advice = Advice("move `database/global` back before any restart")
+    elif view.log_fault == "truncated" and view.is_sole_voter:
+        text = Description(
+            "discarded damaged log segments at a recent start, and is now the only voter",
+            "it may have lost committed data, and forgotten other members",
+        )
+        advice = _RUN_DISK._replace(action=f"compare its member list with those of other hosts, and {_RUN_DISK.action}")
+    else:
+        return
+    yield _finding("log_lost", name, text, advice, "problem")
 
 
 def _storage(view: HostView, name: ServerName) -> Iterator[Finding]:

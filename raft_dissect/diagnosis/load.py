@@ -27,6 +27,8 @@ def burdens(view: HostView) -> Iterator[Step]:
     name, free_bytes = server(view.server), view.facts.free_bytes
     if free_bytes is not None and SEGMENT_BYTES <= free_bytes < 3 * SEGMENT_BYTES:  # it allocates three ahead
         yield Step(f"{name} has only {size(free_bytes)} of disk space left", FREE_SPACE)
+    if view.log_fault == "truncated" and not view.is_sole_voter:
+        yield Step(f"{name} discarded damaged log segments at a recent start", "run `sudo raft-dissect disk`")
     if view.facts.process is not None:
         yield from _of_process(name, view.facts.process)
 

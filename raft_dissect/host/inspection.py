@@ -21,24 +21,25 @@ from raft_dissect.disk.small_files import CLUSTER, JOIN, MemberFile
 from raft_dissect.disk.sources import read_directories, read_small_files, stored_configuration
 from raft_dissect.disk.startup import likely_library, newest_metadata, start
 from raft_dissect.host.load import recent_snapshot_bytes
+from raft_dissect.host.log_files import log_fault
 from raft_dissect.host.lxd_records import with_lxd_records
 from raft_dissect.host.probes import ip_addresses
 from raft_dissect.host.process import DiskWrites, aio_fault, disk_writes, inspect_process, write_latency_ms
-from raft_dissect.util.addresses import canonical, is_place, split
+from raft_dissect.util.addresses import canonical, is_loopback, is_place, split
 from raft_dissect.util.units import SECOND_NS
-from raft_dissect.values import Endpoint
+from raft_dissect.values import Endpoint, Member
 from raft_dissect.values.host import RECENT_SECONDS, HostFacts
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from raft_dissect.capture.detection.servers import LocalServer
     from raft_dissect.disk.directory import Directory
-    from raft_dissect.values import Member
 
 _MAX_CALLERS = 200
 _LOWER_UP = 0x10000
 """IFF_LOWER_UP: the link has a carrier."""
+_LOOPBACK_INDEX = 1
 _USABLE_STATES = ("01", "0A")
 """ESTABLISHED and LISTEN in /proc/net/tcp."""
 _READ_ONLY_OPTIONS = {"ro", "emergency_ro", "shutdown"}
@@ -152,7 +153,8 @@ def _stored_facts(target: Target) -> HostFacts:
     if server is not None:
         with suppress(OSError, ValueError, IndexError):  # it has just exited
             written = recent_snapshot_bytes(folder) if folder else 0
-            facts = facts._replace(process=inspect_process(server.pid, folder)._replace(snapshot_bytes=written))
+            process = inspect_process(server.pid, folder)._replace(snapshot_bytes=written)
+            facts = facts._replace(process=process._replace(log_fault=log_fault(server.pid, folder)))
     if folder is not None and server is not None and target.has_api and len(facts.members) > 1:
         facts = with_lxd_records(facts, folder)
     if folder is not None and server is None:
@@ -170,11 +172,7 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
             route = routes.route(host)
             return route is not None and route.is_local
 
-        own = facts.own and (_entry(facts.own, facts.members) or facts.own)
-        if own is None and server is not None:
-            listening = [member for member in facts.members if any(map(is_local, _served(member, server)))]
-            own = listening[0] if len(listening) == 1 else None
-        if own is None:
+        if (own := _own(facts, server, is_local)) is None:
             return facts
         hosts = [canonical(host) for host in ip_addresses(own)]
         facts = facts._replace(own=own, has_address=any(map(is_local, hosts)) if hosts else None)
@@ -201,6 +199,18 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
     return facts._replace(process=process, is_bound_to_address=any(host in hosts for host, _ in listeners))
 
 
+def _own(facts: HostFacts, server: LocalServer | None, is_local: Callable[[str], bool]) -> Member | None:
+    """Identify the local server by its files, or else by its listening address."""
+    if facts.own is not None or server is None:
+        return facts.own and (_entry(facts.own, facts.members) or facts.own)
+    candidates = {*facts.members}
+    if not candidates and facts.process is not None and facts.process.log_fault == "deleted":
+        ends = (found.local for found in server.sockets if found.local[0] not in WILDCARDS)
+        candidates = {Member(str(Endpoint(*local)), None) for local in ends if not is_loopback(local[0])}
+    listening = [member for member in candidates if any(map(is_local, _served(member, server)))]
+    return listening[0] if len(listening) == 1 else None
+
+
 def _with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str]) -> HostFacts:
     """Add the members to which no packet can be sent. Without `own_hosts`, the server may use another routing table."""
     if not own_hosts:
@@ -208,7 +218,7 @@ def _with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str]
     dead: set[int] = set()
     with suppress(OSError):
         dead = {link.ifindex for link in routes.links() if not link.flags & _LOWER_UP}
-    unrouted = {}
+    facts, unrouted = facts._replace(is_loopback_down=_LOOPBACK_INDEX in dead), {}
     for member in facts.members:
         hosts = [canonical(host) for host in ip_addresses(member) if "%" not in host]
         found = [route for host in hosts for source in (None, *own_hosts) if (route := routes.route(host, source))]

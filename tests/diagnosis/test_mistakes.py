@@ -27,6 +27,14 @@ from tests.support.paths import TEST_DATA
         ("firewalled-join", "check the firewall", "no leader:"),
         # At member 2. The path of member 1 loses large packets.
         ("mtu-at-peer", "from server 10.77.0.1 to server 10.77.0.2", "path to it"),
+        # Member 3's directory is deleted while it runs, so nothing lists the members.
+        ("directory-deleted", "server 10.77.0.3 writes to a Raft log that was deleted", "not a member"),
+        # The leader's `database/global` is renamed while it runs.
+        ("directory-moved", "move `database/global` back", "healthy"),
+        # A damaged segment held the joins of the other two members, which now get status 403.
+        ("log-truncated", "server node1 discarded damaged log segments", "healthy"),
+        # Without --probe.
+        ("loopback-down.passive", "ip link set lo up", "healthy"),
         # Member 2 is killed, and member 3 has a wrong id.
         ("wrong-id-and-down", "sees no leader", "is leader"),
     ],

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from raft_dissect.capture.detection.member_lists import StoredMembers
     from raft_dissect.capture.processes.finding import Ends
 
-_RAFT_FILE = re.compile(r"open-\d+|dqlite-lock")
+RAFT_FILE = re.compile(r"open-\d+|dqlite-lock")
 """Matches open segments, which exist from the first append after startup, and the lock file of recent dqlite."""
 _LIBRARY = re.compile(rb"/lib(?:dqlite|cowsql|raft)\.so\.\d")
 _DEFAULT_DIRECTORIES = {
@@ -90,7 +90,7 @@ def find_servers() -> Scan:
 
 def inspect(pid: int, *, is_server: bool = False) -> LocalServer | None:
     """Describe a process if it is a server. With `is_server`, any TCP listener counts as one. Raises OSError."""
-    targets = list(_descriptor_targets(pid))
+    targets = list(descriptor_targets(pid))
     if not any(target.startswith("socket:") for target in targets):
         return None
     name, root = name_of(pid), f"/proc/{pid}/root"
@@ -111,7 +111,8 @@ def inspect(pid: int, *, is_server: bool = False) -> LocalServer | None:
     return server if server.ports and (is_server or name not in KNOWN) else None
 
 
-def _descriptor_targets(pid: int) -> Iterator[str]:
+def descriptor_targets(pid: int) -> Iterator[str]:
+    """Yield the paths and sockets that a process has open. Raises OSError."""
     for descriptor in os.listdir(f"/proc/{pid}/fd"):
         with suppress(FileNotFoundError):  # the descriptor was closed
             yield os.readlink(f"/proc/{pid}/fd/{descriptor}")
@@ -121,7 +122,7 @@ def _open_raft_directory(root: str, targets: list[str]) -> PurePosixPath | None:
     """The Raft directory that contains some of the open files, as a path in the process's own file system."""
     for target in targets:
         parent, _, name = target.rpartition("/")
-        if name != LXD_DATABASE and not _RAFT_FILE.fullmatch(name):
+        if name != LXD_DATABASE and not RAFT_FILE.fullmatch(name):
             continue
         # After chroot(), the kernel shows a path with the root directory in front.
         directory = PurePosixPath("/", f"{parent}/".removeprefix(f"{os.readlink(root)}/"))

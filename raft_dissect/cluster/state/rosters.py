@@ -49,6 +49,8 @@ def with_rosters(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
 
 def with_inspected_roster(facts: ClusterFacts, directory: Directory, inspected: Inspected) -> ClusterFacts:
     """Return the facts with the members that a host has just read, which outrank all lists in the capture."""
+    if not inspected.members:
+        return facts
     listed, rosters = listed_servers(inspected.members, directory), facts.rosters
     if all(member.role for member in inspected.members):
         sent = [roster for roster in rosters if roster.place is not None]
