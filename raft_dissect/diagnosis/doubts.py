@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from raft_dissect.diagnosis.findings import Finding
 
 _LONG_STALL_SECONDS = 2
+_PERSISTENT = ("queueing", "failing", "locked", "contended", "errors")
 _DOUBTS = {
     "slow": "its latest writes took {}",
     "unanswered": "a request has been waiting for {}",
@@ -41,6 +42,8 @@ _DOUBTS = {
     "queueing": "statements repeatedly waited for up to {}",
     "paused": "its heartbeats paused for {}",
     "starved": "{server} is short of CPU time",
+    "errors": "statements have been failing with SQL errors for {}",
+    "stale": "it has stored no API heartbeat for {}, so all members may be listed as offline",
     "behind": "{server} has been lagging for at least {}",
 }
 """Maps each kind of `WriteDoubt` to its description."""
@@ -53,15 +56,17 @@ _CHECKS = {
     "queueing": "check its load, and find the slowest statements with `sql --top`, in a capture from `health --write`",
     "paused": "check the load of the members, and the network",
     "loss": "check the network for packet loss; capture for longer",
+    "errors": "check the application's log, or list them with `sql`, in a capture from `health --write`",
+    "stale": "check the daemon's log on {server}, unless `cluster.offline_threshold` is raised",
     "idle": "check the daemon's log on {server}, unless `cluster.offline_threshold` is raised",
 }
 """The next step for the doubts that have one of their own."""
 
 
 def unexplained_delay(facts: ClusterFacts, findings: Sequence[Finding]) -> Step | None:
-    """Describe writes that are repeatedly slow. Another fault ends the check before they become a finding."""
+    """Describe writes that fail or are repeatedly slow. Another fault ends the check before they become a finding."""
     doubt, leadership = facts.write_doubt, facts.current_leader
-    if doubt is None or leadership is None or doubt.server or not (doubt.is_repeated or doubt.kind == "queueing"):
+    if doubt is None or leadership is None or doubt.server or not (doubt.is_repeated or doubt.kind in _PERSISTENT):
         return None
     if any(_may_delay_writes(finding, leadership.leader) for finding in findings):
         return None

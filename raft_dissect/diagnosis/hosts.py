@@ -240,6 +240,9 @@ def _connections(facts: ClusterFacts, view: HostView, name: ServerName, own: Mem
         return
     elif any((fault.kind, fault.receiver, fault.ended) == ("mtu", name, None) for fault in facts.link_faults):
         return  # `large_packets_lost`
+    elif name in view.closing and not has_leader(facts, view):
+        text = Description("closes new connections instead of starting TLS", "the other members use TLS")
+        yield _finding("inbound_failed", name, text, Advice("check its TLS settings and its log"))
     elif is_blocked(facts, view):
         text = Description(f"listens, but does not answer the packets from {servers(view.attempts.failing)}")
         yield _finding("inbound_failed", name, text, Advice("check the firewall of its host, and its routes"))

@@ -95,7 +95,8 @@ def _grouped(findings: Sequence[Finding]) -> Iterator[Step]:
 
 def just_back(facts: ClusterFacts, findings: Sequence[Finding]) -> Iterator[Step]:
     """Name the servers that have only just returned. A short capture may show one exit of a restart loop."""
-    named = {name for finding in findings if is_ongoing(finding) for name in finding.servers[:1]}
+    causes = (finding for finding in findings if is_ongoing(finding) and finding.kind != "member_offline")
+    named = {name for finding in causes for name in finding.servers[:1]}
     latest = {absence.server: absence for absence in facts.absences if absence.server not in named}
     returns = {name: absence.ended for name, absence in latest.items() if absence.kind == "down" and absence.ended}
     if names := [name for name, back in returns.items() if (facts.end or back).time_ns - back.time_ns < STABLE_NS]:

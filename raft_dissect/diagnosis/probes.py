@@ -9,6 +9,7 @@ from raft_dissect.cluster.state.health import follows, health
 from raft_dissect.cluster.state.hosts import (
     has_leader,
     has_responding_quorum,
+    is_confined,
     is_sending,
     is_unreachable,
     lacks_address,
@@ -70,12 +71,12 @@ def _addresses(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     is_remote = not all(is_loopback(host) for member in members for host in member.hosts)
     for member in members:
         name, host = names[member.address], split(member.address)[0]
-        is_bound = name == view.server and view.is_on_loopback
+        is_bound = name == view.server and is_confined(facts, view)
         if member.resolved == ():
             summary = f"{server(name)} has a name that does not resolve ({host})"
             text = Description(summary, f"the lookup failed on {_origin(view)}")
             yield _warning("name_unresolved", [name], text, Advice("check DNS and /etc/hosts on every member"))
-        elif is_remote and (is_loopback(host) or is_bound) and not is_sending(facts, name):
+        elif is_bound or (is_remote and is_loopback(host) and not is_sending(facts, name)):
             summary = f"{server(name)} has the loopback address {member.hosts[0]}"
             text = Description(summary, "members on other hosts cannot connect to it")
             yield _warning("misconfigured", [name], text, Advice(leave_loopback(member)))
@@ -153,7 +154,8 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
         otherwise = "only this member is cut off" if len(failed) == len(peers) else "the network is partitioned"
         doubt = "" if found.state == "no_leader" else f" unless {otherwise}"
         summary = f"{_origin(view)} gets no response from {servers(failed)}, so quorum is lost{doubt}"
-        action = f"check the host{'s' * (len(failed) > 1)} of {servers(failed)}, then this member's link and firewall"
+        hosts = f"the host{'s' * (len(failed) > 1)} of {servers(failed)}"
+        action = f"check {hosts}, then this member's link, routes and firewall"
         return _warning("probe_failed", [view.server], Description(summary), Advice(action))
     if len(unreached) < len(peers) or (has_leader(facts, view) and len(peers) == 1):
         return None
@@ -180,14 +182,13 @@ def _failed_probe(facts: ClusterFacts, view: HostView, name: ServerName, probe: 
         verb = "refuses" if probe.outcome == "refused" else "does not answer"
         fault, detail = f"is running, but {verb} new connections", ""
     elif probe.outcome == "refused":
-        fault, detail = "refuses connections", f"its process is not running, or does not listen on {probe.address}"
+        fault = "refuses connections"
+        detail = f"its process is not running, or does not listen on port {split(probe.address)[1]}"
     else:
         fault, detail = "does not respond", "its host accepted a connection, but the TLS handshake timed out"
     role = next((member.role for other, member in facts.listed if other == name), None)
     if role == "spare" and name != view.server and probe.outcome != "stalled":
         action += ", or remove this spare from the cluster if it has left"
-    elif role == "standby" and name != view.server and probe.outcome == "refused":
-        action += ", and check whether it was reinstalled or only stopped"
     text = Description(f"{server(name)} {fault}", detail, quorum_impact(facts, name) if is_absent else "")
     return _warning("probe_failed", [name], text, Advice(action))
 
@@ -216,7 +217,12 @@ def _silent_standbys(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
             )
         elif leader is None and name == view.server and _are_heartbeats_due(facts, view, end_ns):
             text = Description(f"{subject} receives no Raft messages, although a majority of the voters responds")
-            yield _warning("not_replicating", [name], text, Advice(f"if a voter has a leader, {check}"))
+            yield _warning(
+                "not_replicating",
+                [name],
+                text,
+                Advice(f"if a voter has a leader and still lists it as a member, {check}"),
+            )
 
 
 def _are_responses_due(facts: ClusterFacts, leader: Leadership, end_ns: int) -> bool:

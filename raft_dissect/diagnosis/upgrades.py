@@ -65,12 +65,14 @@ def offline_members(facts: ClusterFacts) -> Iterator[Finding]:
     explained = facts.still_missing | {
         name for view in facts.hosts for name, probe in view.probes if probe.outcome != "responded"
     }
-    action = "run `health` there, and check its daemon's log, its link and its clock"
+    action = "check its daemon's log, its link and its clock"
     unexplained = [
         record for record in records if record.offline_seconds and names.get(record.address) not in explained
     ]
     if len(unexplained) == len(records) - 1 > 1:
         action = "check the leader's log, certificate and clock first, because all other members are marked offline"
+    elif any(names.get(record.address) != view.server for record in unexplained for view in facts.hosts):
+        action = f"run `health` there, and {action}"
     for record in unexplained:
         name = names.get(record.address)
         if place is not None and name is not None:

@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.content.names import known_table
 from raft_dissect.disk.sources import log_tail
 from raft_dissect.util.units import SECOND_NS
-from raft_dissect.values.host import JOINING, NodeRecord
+from raft_dissect.values.host import HEARTBEAT_ROUND_SECONDS, JOINING, NodeRecord
 from raft_dissect.wire.btree import Btree, values
 from raft_dissect.wire.dqlite import decode_command
 from raft_dissect.wire.errors import MalformedError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterator, Sequence
 
     from raft_dissect.values.host import HostFacts
 
@@ -46,13 +46,22 @@ def with_lxd_records(facts: HostFacts, folder: str) -> HostFacts:
         commands, written_ns = log_tail(folder, _TAIL_COMMANDS)
         if written_ns is not None:
             idle_seconds = max(time.time_ns() - written_ns, 0) // SECOND_NS
-            return facts._replace(records=_node_records(commands), log_idle_seconds=idle_seconds)
+            versions = [rows for rows in map(_rows, commands) if rows]
+            facts = facts._replace(heartbeat_overdue_seconds=_overdue_seconds(versions, time.time()))
+            return facts._replace(records=_node_records(versions), log_idle_seconds=idle_seconds)
     return facts
 
 
-def _node_records(commands: Iterable[bytes]) -> tuple[NodeRecord, ...]:
-    """Return the latest rows of the table; none if no command has any. `commands` are log entries, newest first."""
-    versions = [rows for rows in map(_rows, commands) if rows]
+def _overdue_seconds(versions: Sequence[Sequence[_Row]], now: float) -> int:
+    """Return the age of the last round, if that is unusual. Earlier rounds show whether the interval is raised."""
+    rounds = sorted({max(row.heartbeat for row in rows) for rows in versions})
+    usual = min((later - earlier for earlier, later in pairwise(rounds)), default=0)
+    age = int(now - rounds[-1]) if rounds else 0
+    return age if age > max(HEARTBEAT_ROUND_SECONDS, _MISSED_ROUNDS * usual) else 0
+
+
+def _node_records(versions: Sequence[Sequence[_Row]]) -> tuple[NodeRecord, ...]:
+    """Return the latest rows, given the versions of the table from the newest to the oldest."""
     if not versions:
         return ()
     latest, earlier = versions[0], _before_rounds(versions)

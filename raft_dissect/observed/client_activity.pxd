@@ -10,6 +10,7 @@ cdef Py_ssize_t _QUICK
 cdef class ServerActivity:
     cdef Py_ssize_t _limit
     cdef Py_ssize_t _quick_at
+    cdef public object errors
     cdef public dict failing
     cdef public dict holders
     cdef public object latencies

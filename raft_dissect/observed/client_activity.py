@@ -171,6 +171,7 @@ class ServerActivity:
     __slots__ = (
         "_limit",
         "_quick_at",
+        "errors",
         "failing",
         "holders",
         "latencies",
@@ -204,6 +205,8 @@ class ServerActivity:
         """Latencies of the most recent writes, in nanoseconds."""
         self.stalls: deque[tuple[int, int]] = deque(maxlen=MAX_RUNS)
         """The request and response times of the most recent slow writes."""
+        self.errors: deque[tuple[int, int]] = deque(maxlen=MAX_RUNS)
+        """The times and result codes of the most recent failures that belong to no `FailureRun`."""
         self.failing: dict[Fault, FailureRun] = {}
         """The ongoing failure runs, which the next failure may extend."""
         self.runs: deque[FailureRun] = deque(maxlen=MAX_RUNS)

@@ -237,15 +237,27 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     was_elected = any(election.candidate == leader and election.term == term for election in facts.elections)
     since = found.leader.first if was_elected or found.leader != facts.leaders[0] else None
     faults = tuple(step.fault for step in steps if step.fault)
-    known = known._replace(remarks=(*known.remarks, *_asides(facts, findings, has_fault=bool(steps))))
+    known = known._replace(
+        remarks=(*known.remarks, *_asides(facts, findings, has_fault=bool(steps)), *_unheard(facts, found, findings))
+    )
     return known._replace(state="degraded" if steps else "healthy", since=since, next_step=step, faults=faults)
 
 
 def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool) -> list[str]:
     """Return what does not change the state of a cluster with a leader, but may be what the operator looks for."""
     if has_fault:
-        return [step.text for step in (unexplained_delay(facts, findings), unaccounted_members(facts)) if step]
+        returned = just_back(facts, findings) if facts.hosts else ()
+        steps = unexplained_delay(facts, findings), unaccounted_members(facts), *returned
+        return [step.text for step in steps if step]
     return [*_slow_followers(facts), *clues(facts, findings), *(step.text for step in just_back(facts, findings))]
+
+
+def _unheard(facts: ClusterFacts, found: Health, findings: Sequence[Finding]) -> list[str]:
+    """Name the voters that an inspected leader does not hear from. TCP may retry them only every two minutes."""
+    named = {name for finding in findings if is_ongoing(finding) for name in finding.servers}
+    names = [name for name in found.members.unseen if name not in named]
+    is_at_leader = found.leader is not None and [view.server for view in facts.hosts] == [found.leader.leader]
+    return [f"no Raft response was seen from {servers(names)}"] if names and is_at_leader else []
 
 
 def _slow_followers(facts: ClusterFacts) -> list[str]:

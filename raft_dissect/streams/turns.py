@@ -303,6 +303,8 @@ class ClientTurns:
             server.holders.pop(session, None)
         is_write = effect == _WRITE or (session.type in (_EXEC, _EXEC_SQL) and effect != _ROLLBACK)
         if fault is None or not (is_write or fault == "locked"):
+            if fault != "leadership" and effect != _ROLLBACK:  # clients also roll back what has already ended
+                server.errors.append((direction.last_ns, code))
             return False
         holder = _holder(session) if fault == "locked" else (None, False)
         run = server.refused(session, fault, Refusal(request, direction.last, code, message, *holder))

@@ -174,6 +174,8 @@ class HostFacts(NamedTuple):
     is_reconfigured: bool = False
     """Whether the log of a server that is not running shows a forced recovery."""
     is_loopback_down: bool = False
+    heartbeat_overdue_seconds: int = 0
+    """The age of the newest heartbeat in `records` by this host's clock, if two rounds are missing."""
 
     def lasting(self) -> HostFacts:
         """Return only the member list, which a long recording repeats in each file."""
@@ -205,6 +207,8 @@ class Inspection(NamedTuple):
         responding = (probe.address for probe in facts.probes or () if probe.outcome == "responded")
         reopened = tuple((address, since[address]) for address in responding if address in since)
         paused = self.place if self.facts.process and self.facts.process.is_paused else self.paused
+        if not facts.records:  # other writes have displaced the last heartbeat from the end of the log
+            facts = facts._replace(heartbeat_overdue_seconds=self.facts.heartbeat_overdue_seconds)
         return Inspection(facts, self.first, place, restored, reopened, paused)
 
 

@@ -35,6 +35,19 @@ from tests.support.paths import TEST_DATA
         ("log-truncated", "server node1 discarded damaged log segments", "healthy"),
         # Without --probe.
         ("loopback-down.passive", "ip link set lo up", "healthy"),
+        # A migration added a column, so every write fails with an SQL error.
+        ("failed-migration", "failing with SQL errors", "healthy"),
+        # Some inserts fail on a UNIQUE constraint by design, and the other writes succeed.
+        ("unique-conflicts", "healthy", "SQL errors"),
+        # An SQLite session locks the leader's local.db, and LXD lists all members as offline.
+        ("local-db-locked", "has stored no API heartbeat", "healthy"),
+        # Member 3 resolves its own name to 127.0.1.1, so no response reaches it. Without --probe.
+        ("own-name-on-loopback", "correct node3.lab.test in /etc/hosts", "node2"),
+        # Member 3 has restarted without TLS.
+        ("without-tls", "check its TLS settings", "firewall"),
+        # Host 3 is switched off while its client holds the write lock. Neither fault may hide the other.
+        ("holder-switched-off", "no Raft response was seen from server 10.77.0.3", "healthy"),
+        ("holder-switched-off.probe", "writes have been failing", "healthy"),
         # Member 2 is killed, and member 3 has a wrong id.
         ("wrong-id-and-down", "sees no leader", "is leader"),
     ],

@@ -1,10 +1,18 @@
 """The test process stands in for a server that holds its log open."""
 
+import lzma
 import os
+import re
 import time
+from datetime import datetime
+
+import pytest
 
 from raft_dissect.host import log_files
 from raft_dissect.host.log_files import log_fault
+from raft_dissect.host.lxd_records import with_lxd_records
+from raft_dissect.values.host import HostFacts
+from tests.support.paths import TEST_DATA
 
 
 def test_a_deleted_segment_is_noticed_while_it_is_open(tmp_path):
@@ -30,3 +38,12 @@ def test_discarded_segments_count_for_a_day(tmp_path, monkeypatch):
     later = time.time() + 25 * 3600
     monkeypatch.setattr(time, "time", lambda: later)
     assert log_fault(os.getpid(), str(tmp_path)) is None
+
+
+@pytest.mark.parametrize(("later", "is_overdue"), [(10, False), (60, True)])
+def test_heartbeats_of_lxd_are_overdue_after_two_rounds(tmp_path, monkeypatch, later, is_overdue):
+    segment = lzma.decompress((TEST_DATA / "services/lxd-upgrade.segment.xz").read_bytes())
+    (tmp_path / "open-1").write_bytes(segment + bytes(4096))
+    last = max(re.findall(rb"20\d\d-\d\d-\d\d \d\d:\d\d:\d\d", segment)).decode()
+    monkeypatch.setattr(time, "time", lambda: datetime.fromisoformat(f"{last}+00:00").timestamp() + later)
+    assert bool(with_lxd_records(HostFacts(), str(tmp_path)).heartbeat_overdue_seconds) == is_overdue

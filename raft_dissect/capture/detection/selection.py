@@ -55,6 +55,8 @@ def select_server(scan: Scan, pid: int | None, ports: Collection[int] | None) ->
         reasons.append("the processes of other users are visible only with sudo")
     why = f" ({'; '.join(reasons)})" if reasons else ""
     advice = f"{'' if reasons else 'start it, or '}use --pid, -i or --process"
+    if scan.servers:
+        advice = f"if it was a member, read `raft-dissect explain membership`; otherwise {advice}"
     raise SelectionError(f"no running Raft server found on this host{why}; {advice}", _EXPLICIT)
 
 

@@ -256,6 +256,8 @@ class WriteDoubt(NamedTuple):
         "queueing",
         "paused",
         "starved",
+        "errors",
+        "stale",
     ]
     seconds: float
     """How long a write took, how long it has been waiting, or how long writes have been failing.
@@ -268,6 +270,8 @@ class WriteDoubt(NamedTuple):
     writes find the database locked, and this is 0. With `distant`, this is the round-trip time that commits wait for.
     With `stalling`, several recent writes were slow, and the slowest took this long; `queueing` is the same for any
     statements. With `paused`, no heartbeat was seen for this long. With `starved`, `server` lacks CPU time.
+    With `errors`, statements have been failing with SQL errors for this long. With `stale`, the leader of LXD or Incus
+    has stored no heartbeat for this long.
     """
     server: ServerName | None = None
     """The server that the doubt is about, unless that is the leader."""

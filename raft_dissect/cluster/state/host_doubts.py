@@ -27,6 +27,9 @@ if TYPE_CHECKING:
 
 _LOSSY_SECONDS = 3
 """Losses in so many different seconds are more than one burst."""
+_CONFLICTS = (5, 19)
+"""SQLITE_BUSY and SQLITE_CONSTRAINT. Applications such as kine use them for optimistic locking."""
+_MANY_CONFLICTS = 10
 
 
 def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
@@ -44,6 +47,7 @@ def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
         own,
         queues,
         known,
+        _errors(leader, evidence),
         *missed,
         _losses(evidence),
         stalls,
@@ -52,6 +56,17 @@ def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
         facts.write_doubt,
     )
     return facts._replace(write_doubt=next(filter(None, doubts), None))
+
+
+def _errors(leader: ServerName, evidence: Evidence) -> WriteDoubt | None:
+    """Return a doubt if statements keep failing, as after a failed migration, or on reading a corrupt page."""
+    for clients in (clients for name, clients in evidence.clients if name == leader):
+        recent = [(time_ns, code) for time_ns, code in clients.errors if is_recent(time_ns, evidence.end.time_ns)]
+        is_total = len(recent) >= _MANY_CONFLICTS and clients.written.last_ns < recent[0][0]
+        times = [time_ns for time_ns, code in recent if is_total or code & 0xFF not in _CONFLICTS]
+        if times and times[-1] - times[0] >= LONG_NS:
+            return WriteDoubt("errors", (times[-1] - times[0]) / 1e9)
+    return None
 
 
 def _stalls(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
@@ -133,7 +148,10 @@ def _of_host(facts: ClusterFacts, evidence: Evidence, view: HostView, leader: Se
         is_replica = view.server is not None and is_sending(facts, view.server) and not view.is_spare
         is_written = facts.last_write is not None and facts.last_write >= view.first
         is_idle = is_replica and idle_seconds > HEARTBEAT_ROUND_SECONDS and not is_written
-        return WriteDoubt("idle", idle_seconds) if is_idle else None
+        if is_idle:
+            return WriteDoubt("idle", idle_seconds)
+        overdue = view.facts.heartbeat_overdue_seconds  # only the leader's clock is comparable
+        return WriteDoubt("stale", overdue) if overdue and view.server == leader else None
     name = _without_client(facts, evidence, view, leader) if view.server == leader else None
     return None if name is None else WriteDoubt("no_client", (evidence.end.time_ns - view.first.time_ns) / 1e9, name)
 

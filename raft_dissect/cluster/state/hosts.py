@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.causes import Episode, attempts
 from raft_dissect.cluster.state.health import health
+from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.quorum import majority
 
 if TYPE_CHECKING:
@@ -148,9 +149,16 @@ def is_blocked(facts: ClusterFacts, view: HostView) -> bool:
     return is_settled and not is_hung and not (process.is_contacted and has_leader(facts, view))
 
 
+def is_confined(facts: ClusterFacts, view: HostView) -> bool:
+    """Whether a server listens only on loopback, although it has remote peers and no proxy connects it to them."""
+    is_remote = not all(is_loopback(host) for member in view.facts.members for host in member.hosts)
+    is_proxied = view.server is not None and is_sending(facts, view.server) and has_leader(facts, view)
+    return view.is_on_loopback and is_remote and not is_proxied
+
+
 def is_unreachable(facts: ClusterFacts, view: HostView) -> bool:
     """Whether a fault of this host keeps the peers from connecting to it. Raft responds on the peer's connection."""
-    is_deaf = view.facts.process is not None and not view.accepts_connections
+    is_deaf = view.facts.process is not None and (not view.accepts_connections or is_confined(facts, view))
     is_cut_off = 0 < len(view.unrouted) >= len(facts.listed) - 1
     return is_deaf or is_cut_off or lacks_address(facts, view) or is_uncontacted(facts, view) or is_blocked(facts, view)
 
