@@ -276,10 +276,10 @@ def test_contention_while_other_writes_succeed_is_no_warning(is_visible: bool) -
 
 @pytest.mark.parametrize(
     ("failures", "state"),
-    [(range(1010, END, 50), "unknown"), (range(1010, END, 300), "healthy"), (range(1010, 15_000, 50), "healthy")],
-    ids=["four in five", "two in five", "over"],
+    [(range(1010, END, 300), "unknown"), (range(1010, END, 800), "healthy"), (range(1010, 15_000, 50), "healthy")],
+    ids=["two in five", "one in five", "over"],
 )
-def test_a_cluster_is_not_healthy_while_most_writes_fail_on_the_lock(failures: range, state: str) -> None:
+def test_a_cluster_is_not_healthy_while_a_third_of_the_writes_fail_on_the_lock(failures: range, state: str) -> None:
     writer = Client(A).repeat(range(1000, END + 200, 200), INSERT)
     findings, health = diagnosed(heartbeats(END), writer, Client(B).repeat(failures, INSERT, LOCKED))
     assert (findings, health.state) == ([], state)

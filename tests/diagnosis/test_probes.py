@@ -55,7 +55,7 @@ def test_a_silent_stand_by_is_named_only_where_its_messages_would_be_seen(health
 
 def test_a_stopped_stand_by_is_to_be_checked_rather_than_removed(health):
     line = health(host(1, WITH_STANDBY, {4: "refused"}), LEADING)
-    assert "check whether it was reinstalled" in line
+    assert "run `sudo raft-dissect health` there" in line
     assert "remove" not in line
 
 
