@@ -14,7 +14,7 @@ from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.util.references import joined
-from raft_dissect.util.units import duration
+from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from raft_dissect.diagnosis.findings import Finding
 
 _LONG_STALL_SECONDS = 2
+_HOPELESS_SECONDS = 30
+"""If so long a wait has not led to a finding, a longer watch will not either."""
 _PERSISTENT = ("queueing", "failing", "locked", "contended", "errors")
 _DOUBTS = {
     "slow": "its latest writes took {}",
@@ -44,6 +46,7 @@ _DOUBTS = {
     "starved": "{server} is short of CPU time",
     "errors": "statements have been failing with SQL errors for {}",
     "stale": "it has stored no API heartbeat for {}, so all members may be listed as offline",
+    "released": "writes failed moments ago",
     "behind": "{server} has been lagging for at least {}",
 }
 """Maps each kind of `WriteDoubt` to its description."""
@@ -51,6 +54,7 @@ _CHECKS = {
     "no_client": "check the log of the application on {server}, and run `health` there",
     "contended": "find the busiest writers with `sql --top`, in a capture from `health --write`",
     "locked": "find the lock's holders with `sql --top`, in a capture from `health --write`",
+    "released": "find the lock's holders with `sql --top`, in a capture from `health --write`",
     "distant": "check the network between the members, and their logs for timeouts",
     "stalling": "check the voters' I/O and CPU load, and the size and frequency of their snapshots",
     "queueing": "check its load, and find the slowest statements with `sql --top`, in a capture from `health --write`",
@@ -85,6 +89,8 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     if doubt is not None and not (doubt.kind == "behind" and doubt.server in proven):
         return write_doubt(facts, doubt, leader)
     for view in facts.hosts:
+        if (waiting := unaccepted(view)) is not None:
+            return waiting
         if view.server in (follower, *voters_of(facts)) and (young := recent_start(view)) is not None:
             return young
     # While the roles are unknown, any server that the leader tries may be a voter.
@@ -95,6 +101,17 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     return Step(
         f"{servers(unstable)} restarted or disconnected moments ago",
         f"check the log of {servers(unstable)}, unless a restart was planned; capture for longer",
+    )
+
+
+def unaccepted(view: HostView) -> Step | None:
+    """Return the doubt about a server whose local clients hang, whatever Raft does."""
+    process = view.facts.process
+    if view.server is None or process is None or not process.unaccepted:
+        return None
+    return Step(
+        f"{server(view.server)} leaves {counted(process.unaccepted, 'connection')} to its UNIX sockets waiting",
+        "check its log and its load, and list its local clients with `ss -xp`",
     )
 
 
@@ -117,6 +134,8 @@ def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> S
     fault = template.format(duration(doubt.seconds), server=suspect)
     if doubt.kind in _CHECKS:
         return Step(fault, _CHECKS[doubt.kind].format(server=suspect))
+    if doubt.kind == "unanswered" and doubt.server is None and doubt.seconds >= _HOPELESS_SECONDS:
+        return Step(fault, "find the statement and its client with `sql`, in a capture from `health --write`")
     if doubt.kind == "behind" and doubt.is_repeated:
         return Step(fault, f"check the disk and the load of {suspect}, and the bandwidth to it")
     slow = [name for name, run in current_slow_stores(facts).items() if run.is_repeated]

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from itertools import chain
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.diagnosis.findings import Step
+from raft_dissect.diagnosis.hints import host_hints
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 from raft_dissect.diagnosis.missing import rejection_before
-from raft_dissect.diagnosis.probes import leave_loopback
 from raft_dissect.diagnosis.words import bring_back, server, servers
 from raft_dissect.util.references import joined
 
@@ -83,11 +82,13 @@ def remarks(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) ->
 
 
 def _grouped(findings: Sequence[Finding]) -> Iterator[Step]:
-    """Yield a step for each finding, but only one for all offline members, or for probes that failed alike."""
+    """Yield a step for each finding, but only one for members that have the same fault."""
     groups: dict[object, list[Finding]] = {}
     for number, finding in enumerate(findings):
         key = (finding.detail, finding.action) if finding.kind == "probe_failed" and finding.detail else number
-        groups.setdefault(finding.action if finding.kind == "member_offline" else key, []).append(finding)
+        groups.setdefault(finding.action if finding.kind in ("member_offline", "name_unresolved") else key, []).append(
+            finding
+        )
     for first, *others in groups.values():
         also = f" (likewise {servers([other.servers[0] for other in others])})" if others else ""
         yield Step(joined("", (first.summary, also)), first.action)
@@ -120,7 +121,8 @@ def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
         if is_slow_path or (facts.hosts and is_notable and not is_said):
             figures = (" (", finding.detail, ")") if is_slow_path else ()
             found.setdefault(finding.kind, Step(joined("", (finding.summary, *figures)), finding.action))
-    return [step.text for step in (*found.values(), *chain.from_iterable(map(_failing_joins, facts.hosts)))]
+    hints = (hint for view in facts.hosts for hint in host_hints(facts, view, named | facts.still_missing))
+    return [step.text for step in (*found.values(), *hints)]
 
 
 def _direct(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Finding]:
@@ -246,23 +248,6 @@ def receiving(view: HostView) -> Step | None:
     )
 
 
-def _failing_joins(view: HostView) -> Iterator[Step]:
-    """Describe the hosts that are no members, and fail to connect. The cluster works, but they cannot join it."""
-    own, attempts = view.facts.own, view.attempts
-    if view.server is None or own is None:
-        return
-    if caller := attempts.refused_outsider:
-        yield Step(
-            f"{server(view.server)} listens only on {own.hosts[0]}, and connections from {caller} are refused",
-            f"if that host is joining, {leave_loopback(own)}",
-        )
-    if caller := attempts.untrusted_outsider:
-        yield Step(
-            f"TLS handshakes from the unlisted host {caller} keep failing",
-            "if that host is joining, check its cluster certificate and its clock",
-        )
-
-
 def capture_at(facts: ClusterFacts, health: Health) -> str:
     """Return advice on where to capture in order to see the other followers.
 
@@ -319,6 +304,8 @@ def _about_absence(facts: ClusterFacts, absence: Absence, findings: Sequence[Fin
         default = Step(f"cannot reach {servers(peers)}", "check the firewalls at both ends, and the network")
     elif absence.kind == "cut_off" and absence.evidence == "campaign":  # its small vote requests do arrive
         default = default._replace(action="check the firewalls and the MTU on the path to it")
+    elif absence.kind == "gone" and (member := dict(facts.listed).get(absence.server)) and member.resolved:
+        default = default._replace(action=f"check its host, its link, and that {member.resolved[0]} is its address")
     elif absence.causes == ("address_changed",):
         host = facts.new_host(absence.server)
         action = f"check whether it has moved to {host}" if host else "check which host has that address"

@@ -14,10 +14,10 @@ from raft_dissect.capture.detection.member_lists import LXD_DATABASE, LXD_RAFT_D
 from raft_dissect.capture.detection.servers import find_servers, inspect
 from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.interfaces.netlink import RouteSocket
-from raft_dissect.capture.processes.finding import KNOWN, WILDCARDS, sockets_of
+from raft_dissect.capture.processes.finding import KNOWN, WILDCARDS
 from raft_dissect.disk.analysis import analyze_directories
 from raft_dissect.disk.segments import NAME as SEGMENT_NAME
-from raft_dissect.disk.small_files import CLUSTER, JOIN, MemberFile
+from raft_dissect.disk.small_files import CLUSTER, JOIN, METADATA_FILES, MemberFile
 from raft_dissect.disk.sources import read_directories, read_small_files, stored_configuration
 from raft_dissect.disk.startup import likely_library, newest_metadata, start
 from raft_dissect.host.load import recent_snapshot_bytes
@@ -25,10 +25,11 @@ from raft_dissect.host.log_files import log_fault
 from raft_dissect.host.lxd_records import with_lxd_records
 from raft_dissect.host.probes import ip_addresses
 from raft_dissect.host.process import DiskWrites, aio_fault, disk_writes, inspect_process, write_latency_ms
+from raft_dissect.host.queues import unaccepted_connections, unacknowledging_hosts, usable_sockets
 from raft_dissect.util.addresses import canonical, is_loopback, is_place, split
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint, Member
-from raft_dissect.values.host import RECENT_SECONDS, HostFacts
+from raft_dissect.values.host import RECENT_SECONDS, HostFacts, ServerProcess
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -40,8 +41,6 @@ _MAX_CALLERS = 200
 _LOWER_UP = 0x10000
 """IFF_LOWER_UP: the link has a carrier."""
 _LOOPBACK_INDEX = 1
-_USABLE_STATES = ("01", "0A")
-"""ESTABLISHED and LISTEN in /proc/net/tcp."""
 _READ_ONLY_OPTIONS = {"ro", "emergency_ro", "shutdown"}
 """After an error in ext4, recent kernels show one of these mount options instead of setting the read-only flag."""
 _DISK_SAMPLES = 5
@@ -108,15 +107,8 @@ def _after_exit(facts: HostFacts, target: Target, identity: tuple[int, int] | No
 
 
 def _without_broken_connections(server: LocalServer) -> LocalServer:
-    """Keep the listening and the established sockets. One that is connecting or closing proves no running peer."""
-    usable = set()
-    for table in ("tcp", "tcp6"):
-        with suppress(OSError):  # IPv6 may be disabled
-            rows = map(str.split, Path(f"/proc/{server.pid}/net/{table}").read_text().splitlines()[1:])
-            usable |= {int(row[9]) for row in rows if row[3] in _USABLE_STATES}
     with suppress(OSError):  # it has just exited
-        sockets = tuple(found.ends for found in sockets_of(server.pid) if found.ends and found.inode in usable)
-        return server._replace(sockets=sockets)
+        return server._replace(sockets=usable_sockets(server.pid))
     return server
 
 
@@ -152,9 +144,7 @@ def _stored_facts(target: Target) -> HostFacts:
         facts = facts._replace(members=target.members, own=own, configuration_index=None)
     if server is not None:
         with suppress(OSError, ValueError, IndexError):  # it has just exited
-            written = recent_snapshot_bytes(folder) if folder else 0
-            process = inspect_process(server.pid, folder)._replace(snapshot_bytes=written)
-            facts = facts._replace(process=process._replace(log_fault=log_fault(server.pid, folder)))
+            facts = facts._replace(process=_process(server.pid, folder))
     if folder is not None and server is not None and target.has_api and len(facts.members) > 1:
         facts = with_lxd_records(facts, folder)
     if folder is not None and server is None:
@@ -162,6 +152,17 @@ def _stored_facts(target: Target) -> HostFacts:
     elif folder is not None and server is not None and not server.sockets:
         facts = facts._replace(blocking_file=_endless_start(folder))
     return facts
+
+
+def _process(pid: int, folder: str | None) -> ServerProcess:
+    process = inspect_process(pid, folder)
+    is_stalled = process.is_paused or process.stalled_on  # that explains waiting connections
+    return process._replace(
+        snapshot_bytes=recent_snapshot_bytes(folder) if folder else 0,
+        log_fault=log_fault(pid, folder),
+        unacknowledging=unacknowledging_hosts(pid),
+        unaccepted=0 if is_stalled else unaccepted_connections(pid),
+    )
 
 
 def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
@@ -251,7 +252,7 @@ def _from_directory(folder: str) -> HostFacts:
         # Only the addresses count. A host that once ran alone has the same id as the cluster's first member.
         seeds = tuple(member._replace(role=None, id=None) for member in listed)
         return HostFacts(seeds, own=own, is_joining=True, term=term)
-    facts = _with_members(directory, listed)._replace(term=term)
+    facts = _with_members(directory, listed)._replace(term=term, term_seconds=_term_seconds(folder))
     if own is not None and facts.own is not None and own.address != facts.own.address and is_place(own.address):
         occupant = next((member for member in facts.members if member.address == own.address), None)
         if occupant is not None:
@@ -260,6 +261,12 @@ def _from_directory(folder: str) -> HostFacts:
     usable = {facts.configured_address, *(member.address for member in facts.members)}
     is_unusable = CLUSTER in files and usable.isdisjoint(member.address for member in listed)
     return facts._replace(unusable_file=CLUSTER) if is_unusable else facts
+
+
+def _term_seconds(folder: str) -> int | None:
+    """Return the age of the newer metadata file, which changes only with the term and the vote."""
+    times = [os.lstat(os.path.join(folder, name)).st_mtime for name in os.listdir(folder) if name in METADATA_FILES]
+    return int(time.time() - max(times)) if times and max(times) <= time.time() else None
 
 
 def _with_members(directory: Directory, listed: tuple[Member, ...]) -> HostFacts:

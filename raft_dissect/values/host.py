@@ -117,6 +117,10 @@ class ServerProcess(NamedTuple):
     snapshot_bytes: int = 0
     """The size of the snapshot that it wrote in the last `RECENT_SECONDS`, or is still writing."""
     log_fault: LogFault | None = None
+    unacknowledging: tuple[str, ...] = ()
+    """The hosts to which one of its connections has been retransmitting for seconds."""
+    unaccepted: int = 0
+    """The connections that have been waiting at its UNIX sockets for a second."""
 
     @property
     def is_out_of_files(self) -> bool:
@@ -176,6 +180,8 @@ class HostFacts(NamedTuple):
     is_loopback_down: bool = False
     heartbeat_overdue_seconds: int = 0
     """The age of the newest heartbeat in `records` by this host's clock, if two rounds are missing."""
+    term_seconds: int | None = None
+    """The time since the server last stored a term or a vote."""
 
     def lasting(self) -> HostFacts:
         """Return only the member list, which a long recording repeats in each file."""

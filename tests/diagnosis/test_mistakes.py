@@ -48,6 +48,18 @@ from tests.support.paths import TEST_DATA
         # Host 3 is switched off while its client holds the write lock. Neither fault may hide the other.
         ("holder-switched-off", "no Raft response was seen from server 10.77.0.3", "healthy"),
         ("holder-switched-off.probe", "writes have been failing", "healthy"),
+        # A silent client blocks LXD's UNIX socket, so every request times out.
+        ("socket-blocked", "connections to its UNIX sockets waiting", "healthy"),
+        # The path to the only stand-by has lost large packets for so long that TCP rarely retransmits.
+        ("standby-in-backoff", "to server node2 keeps retransmitting", "no leader"),
+        # A job holds the write lock for 6 s in every 14 s.
+        ("periodic-lock", "writes failed moments ago", "healthy"),
+        # The leader is killed every 20 s, and the check falls between two kills.
+        ("recent-election", "entered term 3 only", "degraded"),
+        # At member 2. Member 3 drops ICMPv6.
+        ("peer-without-ndp", "server node3 cannot be reached", "server node2 first"),
+        # Member 2 leaks connections to the leader.
+        ("few-descriptors", "of 536 file descriptors", "degraded"),
         # Member 2 is killed, and member 3 has a wrong id.
         ("wrong-id-and-down", "sees no leader", "is leader"),
     ],

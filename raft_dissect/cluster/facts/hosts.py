@@ -68,6 +68,8 @@ class HostView(NamedTuple):
     """Whether an inspection of the last few seconds found the local process stopped or frozen."""
     statement_waits: tuple[float, ...] = ()
     """The seconds for which this host's recent slow statements waited for a remote leader."""
+    unacknowledging: tuple[ServerName, ...] = ()
+    """The peers to which a connection of the local server has been retransmitting for seconds."""
 
     @property
     def unrouted(self) -> tuple[ServerName, ...]:

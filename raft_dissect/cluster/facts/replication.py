@@ -258,6 +258,7 @@ class WriteDoubt(NamedTuple):
         "starved",
         "errors",
         "stale",
+        "released",
     ]
     seconds: float
     """How long a write took, how long it has been waiting, or how long writes have been failing.
@@ -271,7 +272,7 @@ class WriteDoubt(NamedTuple):
     With `stalling`, several recent writes were slow, and the slowest took this long; `queueing` is the same for any
     statements. With `paused`, no heartbeat was seen for this long. With `starved`, `server` lacks CPU time.
     With `errors`, statements have been failing with SQL errors for this long. With `stale`, the leader of LXD or Incus
-    has stored no heartbeat for this long.
+    has stored no heartbeat for this long. With `released`, a lock that is free again was held for this long.
     """
     server: ServerName | None = None
     """The server that the doubt is about, unless that is the leader."""

@@ -32,12 +32,14 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     observations, end_ns = inspected.observations, evidence.end.time_ns
     attempts = _attempts(view, facts.listed, observations, inspected.unreached, end_ns)
     rejected = _rejected_locally(view, facts, evidence)
+    stuck = () if view.facts.process is None else view.facts.process.unacknowledging
     return view._replace(
         probes=tuple((name, probe) for name, probe in view.probes if name not in rejected),
         attempts=attempts._replace(rejected_locally=rejected),
         transfer_from=_transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name in _unanswering(evidence, inspected) if name != view.server),
         statement_waits=_statement_waits(view, facts, evidence, observations),
+        unacknowledging=tuple(dict.fromkeys(name for at, name in _peers(view, facts.listed).items() if at in stuck)),
     )
 
 

@@ -53,6 +53,7 @@ def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
         stalls,
         *starved,
         _pauses(leader, facts, evidence),
+        _released(leader, evidence),
         facts.write_doubt,
     )
     return facts._replace(write_doubt=next(filter(None, doubts), None))
@@ -67,6 +68,14 @@ def _errors(leader: ServerName, evidence: Evidence) -> WriteDoubt | None:
         if times and times[-1] - times[0] >= LONG_NS:
             return WriteDoubt("errors", (times[-1] - times[0]) / 1e9)
     return None
+
+
+def _released(leader: ServerName, evidence: Evidence) -> WriteDoubt | None:
+    """Return a doubt if a lock has only just stopped making writes fail. Its holder may be a periodic job."""
+    runs = (run for name, clients in evidence.clients if name == leader for run in clients.runs)
+    recent = (run for run in runs if run.released and is_recent(run.released.time_ns, evidence.end.time_ns))
+    longest_ns = max((run.held_ns for run in recent), default=0)
+    return WriteDoubt("released", longest_ns / 1e9) if longest_ns >= thresholds.FAILING_NS else None
 
 
 def _stalls(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:

@@ -127,6 +127,14 @@ def reaches_a_peer(view: HostView) -> bool:
     return any(probe.outcome in ("responded", *_ANSWERED) for name, probe in view.probes if name != view.server)
 
 
+def singled_out(facts: ClusterFacts, view: HostView) -> list[ServerName]:
+    """Return the peers that fail a probe, while this host exchanges messages with a leader that passes its own."""
+    leader = health(facts).leader
+    is_working = leader is not None and leader.leader != view.server and view.responds(leader.leader)
+    failed = [name for name, probe in view.probes if probe.outcome != "responded"]
+    return failed if is_working and has_leader(facts, view) else []
+
+
 def is_uncontacted(facts: ClusterFacts, view: HostView) -> bool:
     """Whether the other voters respond to probes, but no leader or candidate connects to this host."""
     own, process = view.facts.own, view.facts.process
@@ -167,7 +175,7 @@ def sole_leader(facts: ClusterFacts, view: HostView) -> ServerName | None:
     """Return the only voter, if it runs and has nobody to send heartbeats to. It elects itself when it starts."""
     voters = voters_of(facts)
     failed = (name for name, probe in view.probes if probe.outcome != "responded" and name != view.server)
-    missing = {*facts.still_missing, *view.unrouted, *failed}
+    missing = {*facts.still_missing, *view.unrouted, *view.unacknowledging, *failed}
     replicas = [name for name, member in facts.listed if member.role != "spare" and name not in missing]
     if len(voters) != 1 or replicas != voters:
         return None

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.causes import STOPPED, attempts, verdict
-from raft_dissect.cluster.state.hosts import is_unreachable
+from raft_dissect.cluster.state.hosts import is_unreachable, singled_out
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Place
 
@@ -141,6 +141,7 @@ class Observers:
     def __init__(self, outages: Sequence[Outage], facts: ClusterFacts, evidence: Evidence) -> None:
         self._rebound, self._evidence = facts.rebindings, evidence
         self._unreachable = {view.server for view in facts.hosts if is_unreachable(facts, view)}
+        self._singled_out = {name for view in facts.hosts for name in singled_out(facts, view)}
         self._outages: dict[ServerName, dict[ServerName, list[Outage]]] = {}
         """By receiver and sender."""
         for outage in outages:
@@ -152,7 +153,7 @@ class Observers:
         if episode.evidence in ("host", "probe"):
             return episode  # neither depends on the capture, or on a connection that the peer opens
         seen = episode if episode.attempts & _DIRECT else self._without_drops(episode)
-        return seen and self._with_observer(seen)
+        return seen and (self._by_its_host(seen) or self._with_observer(seen))
 
     def may_lose_packets(self, name: ServerName, peers: Collection[ServerName], first: Place, last: Place) -> bool:
         """Whether a server's own packets to some peers went unanswered in a period, or left no trace on the wire."""
@@ -194,11 +195,31 @@ class Observers:
         is_given_up = "raft unanswered" in episode.attempts and end_ns - last.time_ns > evidence.timing.campaign_ns
         return last.time_ns if is_given_up else end_ns + 1
 
+    def _by_its_host(self, episode: Episode) -> Episode | None:
+        """Judge the observer of an ongoing silence by its host or its traced process; None if neither decides."""
+        name = episode.server
+        if episode.ended is not None or episode.attempts & STOPPED:
+            return None
+        if self._unreachable - {name} or (name not in self._outages and self._has_exited(episode)):
+            return episode._replace(attempts=episode.attempts - {"observer answered"} | {"observer unreachable"})
+        if name in self._singled_out and not any(name in found.servers for found in self._rebound):
+            shown = "silence" if episode.evidence == "isolated" else episode.evidence
+            return episode._replace(evidence=shown).observing("observer answered")
+        return None
+
+    def _has_exited(self, episode: Episode) -> bool:
+        """Whether the observer's process exited before a response was overdue, and has not been started again."""
+        evidence, observer = self._evidence, self._evidence.vantage
+        last = next((event for server, event in reversed(evidence.lifecycle) if server == observer), None)
+        if observer is None or observer == episode.server or last is None or last.kind != "exited":
+            return False
+        exit_ns = last.place.time_ns
+        is_back = evidence.process(observer).starts(exit_ns + thresholds.IN_FLIGHT_NS, evidence.end.time_ns)
+        return not is_back and abs(exit_ns - episode.begun.time_ns) < evidence.timing.pause_ns
+
     def _with_observer(self, episode: Episode) -> Episode:
         evidence, name = self._evidence, episode.server
         cause, remaining = verdict(episode.attempts)
-        if self._unreachable - {name} and episode.ended is None and episode.attempts.isdisjoint(STOPPED):
-            return episode._replace(attempts=episode.attempts - {"observer answered"} | {"observer unreachable"})
         is_decided = cause is not None or "observer_at_fault" not in remaining or episode.evidence == "isolated"
         if is_decided and not self._rebound:
             return episode

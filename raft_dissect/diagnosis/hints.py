@@ -1,0 +1,56 @@
+"""What an inspected host shows that leaves the cluster's state as it is, but may explain the operator's trouble."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.diagnosis.findings import Step
+from raft_dissect.diagnosis.probes import leave_loopback
+from raft_dissect.diagnosis.words import server, servers
+from raft_dissect.util.units import duration
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator
+
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.cluster.facts.hosts import HostView
+
+_NEARLY_ALL = 0.9
+_RECENT_TERM_SECONDS = 120
+
+
+def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName]) -> Iterator[Step]:
+    """Yield the hints of one host. The servers in `named` already have a finding."""
+    yield from _failing_joins(view)
+    process, age = view.facts.process, view.facts.term_seconds
+    if view.server is None or process is None:
+        return
+    name = server(view.server)
+    if view.server not in named and (peers := [peer for peer in view.unacknowledging if peer not in named]):
+        yield Step(
+            f"a connection from {name} to {servers(peers)} keeps retransmitting",
+            "check both hosts, their firewalls and the path's MTU",
+        )
+    limit = process.max_open_files
+    if limit is not None and process.open_files >= _NEARLY_ALL * limit and not process.is_out_of_files:
+        yield Step(f"{name} uses {process.open_files:,} of {limit:,} file descriptors", "check what holds them")
+    is_unseen = [found.leader for found in facts.leaders] == [view.server] and not facts.elections and not named
+    if is_unseen and age is not None and age <= _RECENT_TERM_SECONDS and view.facts.term > 1:
+        yield Step(f"{name} entered term {view.facts.term} only {duration(max(age, 1))} ago", "")
+
+
+def _failing_joins(view: HostView) -> Iterator[Step]:
+    """Describe the hosts that are no members, and fail to connect. The cluster works, but they cannot join it."""
+    own, attempts = view.facts.own, view.attempts
+    if view.server is None or own is None:
+        return
+    if caller := attempts.refused_outsider:
+        yield Step(
+            f"{server(view.server)} listens only on {own.hosts[0]}, and connections from {caller} are refused",
+            f"if that host is joining, {leave_loopback(own)}",
+        )
+    if caller := attempts.untrusted_outsider:
+        yield Step(
+            f"TLS handshakes from the unlisted host {caller} keep failing",
+            "if that host is joining, check its cluster certificate and its clock",
+        )

@@ -1,0 +1,65 @@
+"""Reads the state of a server's sockets. It shows old faults, for which a short capture may hold no packet."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from raft_dissect.capture.detection.servers import descriptor_targets
+from raft_dissect.capture.processes.finding import sockets_of
+
+if TYPE_CHECKING:
+    from raft_dissect.capture.processes.finding import Ends
+
+_ESTABLISHED, _SYN_SENT, _LISTEN = "01", "02", "0A"
+_STUCK = {_ESTABLISHED: 4, _SYN_SENT: 1}
+"""So many retransmission timeouts in a row take at least a second. Clients soon abandon an attempt to connect."""
+_ACCEPTING = "00010000"
+"""The flags of a listening UNIX socket."""
+_ACCEPT_SAMPLES = 10
+_SAMPLE_SECONDS = 0.1
+_MAX_HOSTS = 100
+
+
+def usable_sockets(pid: int) -> tuple[Ends, ...]:
+    """Return the listening and the established sockets; the others prove no running peer. Raises OSError."""
+    return tuple(ends for ends, state, _ in _tcp_sockets(pid) if state in (_ESTABLISHED, _LISTEN))
+
+
+def unacknowledging_hosts(pid: int) -> tuple[str, ...]:
+    """Return the hosts to which a connection of the process keeps retransmitting. Raises OSError."""
+    hosts = {ends.remote[0] for ends, state, timeouts in _tcp_sockets(pid) if 0 < _STUCK.get(state, 0) <= timeouts}
+    return tuple(sorted(hosts)[:_MAX_HOSTS])
+
+
+def unaccepted_connections(pid: int) -> int:
+    """Return how many connections waited at the process's UNIX sockets throughout a second. Raises OSError.
+
+    The kernel lists only those of clients in the same network namespace.
+    """
+    owned, least = {*descriptor_targets(pid)}, None
+    for _ in range(_ACCEPT_SAMPLES):
+        named = [row for row in _table(pid, "unix") if len(row) > 7]
+        listeners = [row for row in named if row[3] == _ACCEPTING]
+        # Servers in containers can have the same path.
+        foreign = [row[7:] for row in listeners if f"socket:[{row[6]}]" not in owned]
+        paths = [row[7:] for row in listeners if row[7:] not in foreign]
+        waiting = sum(row[6] == "0" and row[7:] in paths for row in named)  # accept() assigns the inode
+        if not (least := min(waiting, least or waiting)):
+            break
+        time.sleep(_SAMPLE_SECONDS)
+    return least or 0
+
+
+def _tcp_sockets(pid: int) -> list[tuple[Ends, str, int]]:
+    """Return each socket with its state and its consecutive retransmission timeouts."""
+    states = {int(row[9]): (row[3], int(row[6], 16)) for name in ("tcp", "tcp6") for row in _table(pid, name)}
+    return [(found.ends, *states[found.inode]) for found in sockets_of(pid) if found.ends and found.inode in states]
+
+
+def _table(pid: int, name: str) -> list[list[str]]:
+    with suppress(OSError):  # IPv6 may be disabled
+        return [line.split() for line in Path(f"/proc/{pid}/net/{name}").read_text(errors="replace").splitlines()[1:]]
+    return []

@@ -1,0 +1,42 @@
+"""The state of real sockets, as /proc shows it."""
+
+import os
+import socket
+import subprocess
+import sys
+
+from raft_dissect.host.queues import unaccepted_connections
+from tests.support.rig.network import Network
+from tests.support.skips import needs_clusters
+
+_CONNECT = """
+import os, socket, time
+from raft_dissect.host.queues import unacknowledging_hosts
+
+client = socket.socket()
+client.setblocking(False)
+client.connect_ex(("127.0.0.2", 9000))
+while not (hosts := unacknowledging_hosts(os.getpid())):
+    time.sleep(0.1)
+print(*hosts)
+"""
+
+
+def test_a_connection_waits_until_it_is_accepted():
+    with socket.socket(socket.AF_UNIX) as listener, socket.socket(socket.AF_UNIX) as client:
+        listener.bind(f"\0queues {os.getpid()}")
+        listener.listen()
+        client.connect(listener.getsockname())
+        assert unaccepted_connections(os.getpid()) == 1
+        with listener.accept()[0]:
+            assert unaccepted_connections(os.getpid()) == 0
+
+
+@needs_clusters()
+def test_a_syn_that_the_host_itself_drops_shows_in_its_socket():
+    with Network() as network:
+        network.add(1)
+        subprocess.run([*network.command(1), "iptables", "-w", "-A", "OUTPUT", "-j", "DROP"], check=True)
+        assert (
+            subprocess.check_output([*network.command(1), sys.executable, "-c", _CONNECT], timeout=60) == b"127.0.0.2\n"
+        )
