@@ -145,6 +145,9 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         slow_appends_ms=facts.process.slow_appends_ms,
         load=facts.process.load,
         snapshot_bytes=facts.process.snapshot_bytes,
+        log_fault=facts.process.log_fault,
+        unacknowledging=tuple(map(pseudonym, facts.process.unacknowledging)),
+        unaccepted=facts.process.unaccepted,
     )
     return HostFacts(
         members=tuple(map(member, facts.members)),
@@ -170,6 +173,9 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         unrouted=tuple(map(pseudonym, facts.unrouted)),
         lacks_carrier=facts.lacks_carrier,
         is_reconfigured=facts.is_reconfigured,
+        is_loopback_down=facts.is_loopback_down,
+        heartbeat_overdue_seconds=facts.heartbeat_overdue_seconds,
+        term_seconds=facts.term_seconds,
         id_of=facts.id_of and pseudonym(facts.id_of),
     )
 

@@ -68,3 +68,22 @@ def test_health_points_at_the_mistake(name, expected, wrong):
     line = run("health", str(TEST_DATA / f"services/{name}.pcapng.xz")).out
     assert expected in line
     assert wrong not in line
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        ("directory-deleted", "log that was deleted"),
+        ("loopback-down.passive", "lo up"),
+        ("local-db-locked", "no API heartbeat"),
+        ("socket-blocked", "UNIX sockets"),
+        ("standby-in-backoff", "keeps retransmitting"),
+        ("recent-election", "entered term"),
+        ("failed-migration", "SQL errors"),
+    ],
+)
+def test_an_anonymized_capture_keeps_what_the_host_showed(tmp_path, name, expected):
+    shared = tmp_path / "shared.pcapng"
+    run("anonymize", str(TEST_DATA / f"services/{name}.pcapng.xz"), str(shared))
+    assert expected in run("health", str(shared)).out
+    assert b"10.77.0." not in shared.read_bytes()
