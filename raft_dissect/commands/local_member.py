@@ -69,8 +69,8 @@ def find_member(options: argparse.Namespace, deadline: float) -> LocalMember | N
         usage(f"no Raft server is running; select a data directory with --data-dir: {', '.join(folders)}")
     if folders:
         return LocalMember(stopped=folders[0])
-    _refuse_forgetful(scan.servers)
     is_reported = (options.local and not scan.servers) or (options.probe and options.members and not options.local)
+    _refuse_forgetful(() if is_reported else scan.servers)
     return None if is_reported else LocalMember(detect(options))
 
 
@@ -82,7 +82,7 @@ def _refuse_forgetful(servers: Iterable[LocalServer]) -> None:
     for server in filter(has_forgotten_cluster, servers):
         usage(
             f"{title(server)} has no members in its local.db, although its Raft log belongs to a cluster; "
-            "if that file was lost, restore this member's own backup of it, or read `raft-dissect explain membership`"
+            "if that file was lost, read `raft-dissect explain membership`"
         )
 
 

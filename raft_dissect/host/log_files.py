@@ -8,8 +8,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from raft_dissect.capture.detection.member_lists import LXD_DATABASE, LXD_RAFT_DIRECTORY
-from raft_dissect.capture.detection.servers import RAFT_FILE, descriptor_targets
+from raft_dissect.capture.detection.servers import descriptor_targets
 from raft_dissect.capture.processes.finding import name_of
+from raft_dissect.disk.segments import NAME as SEGMENT_NAME
 from raft_dissect.disk.sources import SET_ASIDE, stored_configuration
 
 if TYPE_CHECKING:
@@ -25,7 +26,7 @@ _SET_ASIDE_SECONDS = 24 * 3600
 def log_fault(pid: int, folder: str | None) -> LogFault | None:
     """Return what has happened to the log of a process, if anything. Raises OSError if the process exits."""
     targets = {*descriptor_targets(pid)}
-    segments = {path for path in targets if RAFT_FILE.fullmatch(os.path.basename(path).removesuffix(_DELETED))}
+    segments = {path for path in targets if SEGMENT_NAME.fullmatch(os.path.basename(path).removesuffix(_DELETED))}
     if deleted := {path for path in segments if path.endswith(_DELETED)}:
         time.sleep(_CLOSING_SECONDS)
         return None if deleted.isdisjoint(descriptor_targets(pid)) else "deleted"

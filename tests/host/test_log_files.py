@@ -47,3 +47,9 @@ def test_heartbeats_of_lxd_are_overdue_after_two_rounds(tmp_path, monkeypatch, l
     last = max(re.findall(rb"20\d\d-\d\d-\d\d \d\d:\d\d:\d\d", segment)).decode()
     monkeypatch.setattr(time, "time", lambda: datetime.fromisoformat(f"{last}+00:00").timestamp() + later)
     assert bool(with_lxd_records(HostFacts(), str(tmp_path)).heartbeat_overdue_seconds) == is_overdue
+
+
+def test_a_deleted_lock_file_is_not_a_deleted_log(tmp_path):
+    with (tmp_path / "dqlite-lock").open("w"):
+        (tmp_path / "dqlite-lock").unlink()
+        assert log_fault(os.getpid(), str(tmp_path)) is None

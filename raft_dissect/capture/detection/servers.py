@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from raft_dissect.capture.detection.member_lists import StoredMembers
     from raft_dissect.capture.processes.finding import Ends
 
-RAFT_FILE = re.compile(r"open-\d+|dqlite-lock")
+_RAFT_FILE = re.compile(r"open-\d+|dqlite-lock")
 """Matches open segments, which exist from the first append after startup, and the lock file of recent dqlite."""
 _LIBRARY = re.compile(rb"/lib(?:dqlite|cowsql|raft)\.so\.\d")
 _DEFAULT_DIRECTORIES = {
@@ -122,7 +122,7 @@ def _open_raft_directory(root: str, targets: list[str]) -> PurePosixPath | None:
     """The Raft directory that contains some of the open files, as a path in the process's own file system."""
     for target in targets:
         parent, _, name = target.rpartition("/")
-        if name != LXD_DATABASE and not RAFT_FILE.fullmatch(name):
+        if name != LXD_DATABASE and not _RAFT_FILE.fullmatch(name):
             continue
         # After chroot(), the kernel shows a path with the root directory in front.
         directory = PurePosixPath("/", f"{parent}/".removeprefix(f"{os.readlink(root)}/"))
