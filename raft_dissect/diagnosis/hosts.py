@@ -108,7 +108,10 @@ def _lost_log(view: HostView, name: ServerName) -> Iterator[Finding]:
         advice = Advice("back up the database before any restart, and read `raft-dissect explain membership`")
     elif view.log_fault == "moved":
         text = Description("runs without its data directory", "the directory was moved, so no segment can be created")
-        advice = Advice("move `database/global` back before any restart")
+        advice = Advice(
+            "move `database/global` back, and back up the database: a restart may fail",
+            "Segments that filled up meanwhile leave a gap in the log, with which the server cannot start.",
+        )
     elif view.log_fault == "truncated" and view.is_sole_voter:
         text = Description(
             "discarded damaged log segments at a recent start, and is now the only voter",
