@@ -1,13 +1,18 @@
-"""Finding a member whose process starts and exits during the search, as in a restart loop."""
+"""Finding a member in a restart loop, or one that has forgotten its cluster."""
 
+import os
 from argparse import Namespace
 
 import pytest
 
 from raft_dissect.capture.detection import servers, sources
+from raft_dissect.capture.detection.member_lists import StoredMembers
 from raft_dissect.capture.detection.servers import LocalServer, Scan
 from raft_dissect.capture.errors import CaptureError
 from raft_dissect.commands import local_member
+from raft_dissect.values import MemberList
+from tests.support.build.directories import member, write
+from tests.support.drive.command import run
 
 EXITED, RUNNING = (LocalServer(pid, "node", (), None) for pid in (1 << 30, 1))
 
@@ -27,3 +32,13 @@ def test_the_search_is_repeated(monkeypatch, tmp_path, first):
     monkeypatch.setattr(local_member, "_RESCAN_SECONDS", 0)
     options = Namespace(interface=None, process=None, pid=None, port=None, data_dir=str(tmp_path))
     assert local_member.find_member(options, 0).running.server == RUNNING
+
+
+def test_lxd_with_the_log_of_a_cluster_is_not_taken_for_a_standalone_server(monkeypatch, tmp_path):
+    forgotten = StoredMembers(tmp_path / "local.db", MemberList(()))
+    server = LocalServer(os.getpid(), "lxd", (), forgotten, write(tmp_path, member()))
+    monkeypatch.setattr(servers, "find_servers", lambda: Scan([server], []))
+    monkeypatch.setattr(local_member, "_stopped", lambda _: [])
+    done = run("health")
+    assert done.code == 2
+    assert "its Raft log belongs to a cluster" in done.err
