@@ -182,7 +182,9 @@ class _Address:
         macs = self._macs_of_members()
         holders = [host for host, known in macs.items() if known == mac]
         # A gateway, ipvlan or proxy ARP gives all peers one MAC address. Then only the observer has another.
-        is_local = any(map(evidence.source_claims, holders))
+        is_local = any(
+            evidence.source_claims(host) or evidence.is_traced(evidence.directory.on(host)) for host in holders
+        )
         visitors = (str(host) for host, _, _ in evidence.visits if _subnet(str(host)) == _subnet(self._host))
         local = (*visitors, *(host for host in evidence.hosts(self._name) if host != self._host))
         others = {*macs.values(), *(claim.mac for host in local for claim in _best_claims(host, evidence))} - {mac}
