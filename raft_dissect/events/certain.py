@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.facts import Snapshot
+from raft_dissect.cluster.state.silent import untimed_pause_ns
 from raft_dissect.events.kinds import KINDS, ConnectionChange, Restart
 from raft_dissect.values import Place
 
@@ -156,6 +157,8 @@ def _elections(facts: ClusterFacts, horizon: Horizon, emitted: EmittedFacts) -> 
 def _leaders(facts: ClusterFacts, horizon: Horizon, endings: Endings, emitted: EmittedFacts) -> Iterator[CertainEvent]:
     newest = max([leadership.term for leadership in facts.leaders], default=0)
     silence_ns = max(_SILENCE_NS, 2 * facts.timing.heartbeat_ns)
+    if not facts.election_timeout_bounds[0]:  # too few requests to know how long this leader usually pauses
+        silence_ns = max(silence_ns, untimed_pause_ns(facts))
     for leadership in emitted.pending("leader", facts.leaders):
         if leadership.term not in endings and _is_stale(leadership, facts):
             continue

@@ -41,10 +41,10 @@ def test_follower_that_hangs_to_the_end_is_silent_until_the_last_request() -> No
     assert silence.seconds == pytest.approx(4.9)
 
 
-def test_vote_request_ends_the_silence_of_a_follower() -> None:
+def test_vote_request_is_no_response() -> None:
     script = beat(beat(Script(), 0, 1000, 2, 3), 1000, 6000, 3)
     (silence,) = silences(script.request_vote(2, 3, 3, pre=1))
-    assert silence.ended is not None
+    assert silence.ended is None
 
 
 def test_short_pause_is_no_silence() -> None:

@@ -114,3 +114,15 @@ def test_a_restart_loop_lasts_while_the_servers_sessions_keep_ending():
 def test_a_restart_loop_that_a_follower_no_longer_sees_may_continue():
     (finding,) = diagnosed(29002, "at4.wire.late").alarms
     assert (finding["kind"], finding["may_continue"]) == ("restart_loop", True)
+
+
+@pytest.mark.parametrize(("seed", "view"), [(36234, "at5.process.whole"), (36518, "at1.process.whole")])
+def test_a_follower_that_only_requests_votes_has_not_returned(seed, view):
+    """An MTU mismatch blocks the leader's connection until the end of the trace."""
+    output = diagnosed(seed, view)
+    assert kinds(output, "follower_returned") == kinds(output, "finding_ended") == []
+    assert ["asks for votes" in finding["text"] for finding in output.alarms] == [True]
+
+
+def test_the_first_heartbeats_of_a_leader_with_slow_timers_are_no_silence():
+    assert kinds(diagnosed(36518, "at1.process.whole"), "leader_ended") == []

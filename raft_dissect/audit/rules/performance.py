@@ -186,7 +186,7 @@ class PerformanceRules(Group):
             self.judge.hold(SILENT)
         elif not _was_acknowledged(facts, silence):
             self.judge.skip(SILENT, "other_direction")
-        elif self.knowledge.holes.overlap_sender(*_span(facts, silence), id_of(silence.follower)):
+        elif self.knowledge.holes.overlap_sender(*_span(silence), id_of(silence.follower)):
             self.judge.skip(SILENT, "gap")
         else:
             self.judge.find(
@@ -245,22 +245,16 @@ def _was_acknowledged(facts: ClusterFacts, silence: Silence) -> bool:
     pair = silence.leader, silence.follower
     if not any((path.sender, path.receiver) == pair and path.round_trip_seconds for path in facts.paths):
         return False
-    first_ns, last_ns = _span(facts, silence)
+    first_ns, last_ns = _span(silence)
     failures = (
         failure for failure in facts.unreached if failure.receiver == silence.follower and failure.kind != "untaken"
     )
     return not any(failure.place.time_ns <= last_ns and first_ns <= failure.last.time_ns for failure in failures)
 
 
-def _span(facts: ClusterFacts, silence: Silence) -> tuple[int, int]:
+def _span(silence: Silence) -> tuple[int, int]:
     """Return the start and the end of a silence, in nanoseconds since the epoch."""
-    requests = (
-        progress.last
-        for progress in facts.replication
-        if (progress.leader, progress.follower) == (silence.leader, silence.follower)
-    )
-    last_ns = (silence.ended or max(requests, default=silence.place)).time_ns
-    return last_ns - round(silence.seconds * SECOND_NS), last_ns
+    return silence.since_ns, silence.since_ns + round(silence.seconds * SECOND_NS)
 
 
 def _quarters(pair: ReplicationFact) -> Iterator[int]:

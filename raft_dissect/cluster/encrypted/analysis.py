@@ -216,7 +216,7 @@ class EncryptedAnalysis:
                         # The links of a file may have been read beyond the time of this poll.
                         seconds = ((gap.until or min(run.last, evidence.end)).time_ns - since_ns) / 1e9
                         shown = Place(since_ns, (gap.since or run.first).frame, run.first.file)
-                        yield Silence(follower, link.sender, 0, seconds, shown, gap.until)
+                        yield Silence(follower, link.sender, 0, seconds, shown, gap.until, since_ns)
 
 
 def _may_be_handover(gap: Leaderless, leaderships: Sequence[Leadership], evidence: Evidence) -> bool:

@@ -95,14 +95,13 @@ class Silence(NamedTuple):
     leader: ServerName
     term: int
     seconds: float
-    """The time from the first unanswered request to the follower's next message.
-
-    If the follower sent no further message, the time is measured up to the last request.
-    """
+    """The time from the first unanswered request to `ended`, or else to the last request."""
     place: Place
     """The request that confirms the silence. It follows the first unanswered request by at least two seconds."""
     ended: Place | None
-    """The follower's next message; None if there was none."""
+    """The follower's next message other than a vote request; None if there was none."""
+    since_ns: int = 0
+    """The start of `seconds`, in nanoseconds since the epoch."""
 
 
 class ReplicationFact(NamedTuple):

@@ -25,7 +25,8 @@ class SilentFollower:
         progress = self.progress
         until_ns = progress.last_ns if self.ended is None else self.ended.time_ns
         seconds = (until_ns - self.since_ns) / 1e9
-        return Silence(progress.follower.name, progress.leader.name, self.term, seconds, self.place, self.ended)
+        names = progress.follower.name, progress.leader.name
+        return Silence(*names, self.term, seconds, self.place, self.ended, self.since_ns)
 
 
 class Silences:

@@ -115,7 +115,8 @@ class Replication:
         return self._stored_extents.setdefault(server, Extent())
 
     def hooks(self, type_: int) -> Iterator[Hook]:
-        yield self.silences.on_message
+        if type_ != table.REQUEST_VOTE:  # a follower sends those precisely because it gets no heartbeats
+            yield self.silences.on_message
         if type_ == table.APPEND_ENTRIES:
             yield self._append
         elif type_ == table.INSTALL_SNAPSHOT:

@@ -331,6 +331,8 @@ def _merged(found: Iterable[Absence]) -> list[Absence]:
             last = last._replace(kind=absence.kind, evidence=absence.evidence, causes=absence.causes)
         elif last.evidence != "isolated" and (absence.kind == "cut_off" or _narrows(absence, last)):
             last = last._replace(kind=absence.kind, causes=absence.causes)
+        elif last.is_vague and (last.evidence, absence.evidence) == ("silence", "campaign"):
+            last = last._replace(evidence=absence.evidence, causes=absence.causes)
         merged[-1] = last._replace(ended=ended, reached=reached)
     return merged
 

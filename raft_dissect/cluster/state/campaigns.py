@@ -28,7 +28,7 @@ def _unled(
     name: ServerName, leader: Leadership, rounds: Sequence[Place], facts: ClusterFacts, evidence: Evidence
 ) -> Iterator[Episode]:
     ended = _reached_again(name, leader, rounds, evidence)
-    if not (ended or _is_ongoing(name, rounds, evidence)):
+    if not (ended or _is_ongoing(name, rounds, facts, evidence)):
         return
     first, heartbeats = rounds[0], evidence.raft_from(leader.leader, name)
     # Only a capture at the leader shows this server's responses. Elsewhere, one lost heartbeat or a restart explains a
@@ -63,10 +63,26 @@ def _is_former_voter(
     name: ServerName, leader: ServerName, rounds: Sequence[Place], facts: ClusterFacts, evidence: Evidence
 ) -> bool:
     """Whether a series was ignored from its start. After a restart, the first response is lost on an old connection."""
+    if facts.configuration is None and _owes_response(name, rounds[0], facts):
+        return False  # a demotion would have been seen, so the heartbeats are waiting for a full socket
     first, second = rounds[0], rounds[:2][-1]
     period = first.time_ns, second.time_ns + thresholds.TOGETHER_NS
     asked = (first, second) if evidence.at_port(name, "accepted", leader).within(*period) else (first,)
     return any(is_ignored(name, leader, place, facts, evidence) for place in asked)
+
+
+def _owes_response(name: ServerName, place: Place, facts: ClusterFacts) -> bool:
+    """Whether readable requests to a server were still unanswered at a packet."""
+    own = (silence for silence in facts.silences if silence.follower == name and silence.place <= place)
+    return not facts.estimated and any(silence.ended is None or place < silence.ended for silence in own)
+
+
+def _round_ns(name: ServerName, place: Place, facts: ClusterFacts) -> int:
+    """Return how long a series can pause before a packet.
+
+    Load makes the election timeout seem shorter. A pause is therefore no recovery if the responses are still missing.
+    """
+    return facts.timing.election_ns if _owes_response(name, place, facts) else facts.timing.campaign_ns
 
 
 def is_ignored(name: ServerName, leader: ServerName, asked: Place, facts: ClusterFacts, evidence: Evidence) -> bool:
@@ -88,7 +104,7 @@ def _series(name: ServerName, leader: Leadership, facts: ClusterFacts) -> list[l
     owed = max(_promotions_from_spare(name, facts), default=leader.first) if rounds else leader.first
     series: list[list[Place]] = []
     for place in (place for place in reversed(rounds) if place >= owed):
-        if not series or place.time_ns - series[-1][-1].time_ns > facts.timing.campaign_ns:
+        if not series or place.time_ns - series[-1][-1].time_ns > _round_ns(name, place, facts):
             series.append([])
         series[-1].append(place)
     return series
@@ -106,11 +122,11 @@ def is_spare(name: ServerName, configuration: ConfigurationFact) -> bool:
     return any(server.id == name and server.role_name == "spare" for server in configuration.servers)
 
 
-def _is_ongoing(name: ServerName, rounds: Sequence[Place], evidence: Evidence) -> bool:
+def _is_ongoing(name: ServerName, rounds: Sequence[Place], facts: ClusterFacts, evidence: Evidence) -> bool:
     """Whether a series of vote requests lasts until the end of the capture, with no other traffic from the server."""
     first, last, end_ns, sent = rounds[0], rounds[-1], evidence.end.time_ns, evidence.raft_from(name)
     # A process that wakes up asks for votes just before it responds again.
-    if end_ns - last.time_ns > evidence.timing.campaign_ns or end_ns - first.time_ns < evidence.timing.hung_ns:
+    if end_ns - last.time_ns > _round_ns(name, evidence.end, facts) or end_ns - first.time_ns < evidence.timing.hung_ns:
         return False
     was_following = sent.sustained_from(last.time_ns - evidence.timing.hung_ns, evidence.timing.hung_ns) is not None
     # With a short election timeout, the requests alone are as frequent as a follower's responses.

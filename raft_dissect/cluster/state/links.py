@@ -420,7 +420,7 @@ def responses_are_stuck(silence: Silence, failed: Sequence[Outage], timing: Timi
     """Whether a silent follower did respond, but TCP could not deliver the responses to the leader."""
     link, shown_ns = (silence.follower, silence.leader), silence.place.time_ns
     if silence.ended is not None:  # if the requests were delayed too, the silence is visible only once it ends
-        shown_ns = min(shown_ns, silence.ended.time_ns - round(silence.seconds * 1e9) + thresholds.RETRY_NS)
+        shown_ns = min(shown_ns, silence.since_ns + thresholds.RETRY_NS)
     first_ns = shown_ns - timing.hung_ns
     return any(
         outage[:2] == link and outage.overlaps(first_ns, shown_ns) and _is_first(outage, failed) for outage in failed

@@ -116,10 +116,9 @@ def _without_dropped(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
     )
     silences = []
     for silence in facts.silences:
-        last = silence.ended or evidence.end
-        first = min(Place(last.time_ns - round(silence.seconds * 1e9), 0), silence.place)
-        if seen := observable(first, last, evidence):
-            silences.append(silence._replace(seconds=min(silence.seconds, (seen[1].time_ns - seen[0].time_ns) / 1e9)))
+        if seen := observable(Place(silence.since_ns, 0), silence.ended or evidence.end, evidence):
+            seconds = min(silence.seconds, (seen[1].time_ns - seen[0].time_ns) / 1e9)
+            silences.append(silence._replace(seconds=seconds, since_ns=min(seen[0], silence.place).time_ns))
     catch_ups = (
         catch_up
         if catch_up.finished or observable(catch_up.place, evidence.end, evidence)

@@ -16,7 +16,7 @@ from raft_dissect.values import Place
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName, Silence
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.life_signs import LifeSigns
 
@@ -35,6 +35,12 @@ def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: 
     unanswered = (episode for episode in due if not server.may_respond(episode))
     episodes = [*unanswered, *server.as_former_leader(), *campaigning(facts, name, evidence)]
     return episodes or [*server.when_demoted(), *server.throughout()]
+
+
+def untimed_pause_ns(facts: ClusterFacts) -> int:
+    """Return how long a healthy leader with slow timers can pause; 0 once the heartbeat interval is measured."""
+    is_timed = facts.estimated or facts.election_timeout_bounds[1] or len(facts.leaders) > 1
+    return 0 if is_timed else timing(SLOWEST).pause_ns
 
 
 class _Server:
@@ -63,17 +69,22 @@ class _Server:
             if silence.follower != self._name:
                 continue
             sending = self._evidence.raft_from(silence.leader, self._name)
-            until = silence.ended or sending.last_until(self._end.time_ns) or self._end
-            begun = Place(min(until.time_ns - round(silence.seconds * 1e9), silence.place.time_ns), 0)
+            begun = Place(silence.since_ns, 0)
             # A follower that was demoted meanwhile gets no heartbeats, so only its clients show its recovery.
             stopped = next(sending.gaps(silence.place.time_ns, self._end.time_ns), None)
             idle_ns = self._end.time_ns if stopped is None or stopped.since is None else stopped.since.time_ns
             served = self._delivery.working.first_from(idle_ns + self._timing.following_ns)
             ended = min(filter(None, (silence.ended, served)), default=None)
             episode = self._delivery.episode(silence.place, begun, ended, asked=begun)
+            if "link answered" in episode.attempts and (woken := self._woken(silence)):
+                episode = episode._replace(ended=min(woken, ended or woken))  # a hung process requests no votes
             if ended and self._may_be_reconnecting(sending, begun, ended):
                 episode = episode._replace(attempts=episode.attempts - {"link answered"})
             yield episode
+
+    def _woken(self, silence: Silence) -> Place | None:
+        """Return a silent follower's next message, which may be a vote request."""
+        return silence.ended if self._facts.estimated else self._raft.first_from(silence.place.time_ns + 1)
 
     def _may_be_reconnecting(self, requests: LifeSigns, begun: Place, ended: Place) -> bool:
         """Whether a short silence followed the first requests after an outage, which must be persisted and answered."""
@@ -84,9 +95,7 @@ class _Server:
     def as_former_leader(self) -> Iterator[Episode]:
         """Yield the periods in which a leader stopped sending heartbeats and responded to no candidate or client."""
         facts, evidence = self._facts, self._evidence
-        # Until the heartbeat interval is measured, a pause may be that of a healthy leader with slow timers.
-        is_timed = facts.estimated or facts.election_timeout_bounds[1] or len(facts.leaders) > 1
-        pause_ns = 0 if is_timed else timing(SLOWEST).pause_ns
+        pause_ns = untimed_pause_ns(facts)
         gaps = [gap[:2] for gap in facts.leaderless] + [gap[:2] for gap in facts.leader_unknown]
         for first in (first for first, last in gaps if last.time_ns - first.time_ns >= pause_ns):
             leader = facts.leader_at(first)
@@ -166,7 +175,8 @@ class _Server:
 
     def when_asked(self, since_ns: int) -> Iterator[Episode]:
         """Yield the periods in which the server did no work, and ignored Raft requests or handshakes."""
-        led = {silence.ended for silence in self._facts.silences if silence.follower == self._name} - {None}
+        own = (silence for silence in self._facts.silences if silence.follower == self._name)
+        led = {place for silence in own for place in (silence.ended, self._woken(silence))} - {None}
         end_ns = self._end.time_ns
         for quiet in self._long_pauses(self._raft, min(max(since_ns, self._evidence.since_ns), end_ns), end_ns):
             if quiet.until in led:
@@ -197,12 +207,20 @@ class _Server:
         """Whether a pause is too long for a running server. One that has ended may have been a wait for an election."""
         if gap.since is None:
             return gap.until is None or (self._evidence.has_start and self._wakes_at(gap.until))
-        least_ns = self._timing.following_ns if gap.until is None else self._timing.campaign_ns
+        least_ns = self._timing.following_ns if gap.until is None else self._least_ns(gap.until)
         return (gap.until or self._end).time_ns - gap.since.time_ns >= least_ns
+
+    def _least_ns(self, until: Place) -> int:
+        """Return the shortest reportable pause that ends at a packet. There is no election under a stable leader."""
+        leaders, timers = self._facts.leaders, self._timing
+        is_early = until.time_ns - self._evidence.first_ns < timers.campaign_ns
+        is_stable = bool(leaders) and leaders[0].leader != self._name and leaders[0].last >= until
+        is_led = is_stable and leaders[0].first.time_ns - self._evidence.first_ns <= timers.pause_ns
+        return 2 * timers.following_ns if is_early and is_led else timers.campaign_ns
 
     def _wakes_at(self, first: Place) -> bool:
         """Whether the server's first payload is late, and shows work. A lone packet may be a retransmission."""
-        if first.time_ns - self._evidence.first_ns < self._timing.campaign_ns:
+        if first.time_ns - self._evidence.first_ns < self._least_ns(first):
             return False
         soon = first.time_ns + 1, first.time_ns + thresholds.TOGETHER_NS
         return bool(self._raft.last_until(first.time_ns) or self._delivery.working.within(*soon))
@@ -244,7 +262,14 @@ class _Server:
             return first
         # Inside TLS a connection with few records is not yet known to carry Raft, and may hold the response.
         since_ns = max(first.time_ns - thresholds.TOGETHER_NS, gap.since.time_ns + 1 if gap.since else 0)
-        return None if evidence.requests_from(name).first_from(since_ns) else first
+        sent = evidence.requests_from(name).first_from(since_ns)
+        return first if sent is None or self._recovers_at(sent, gap) else None
+
+    def _recovers_at(self, sent: Place, gap: SilentPeriod) -> bool:
+        """Whether a packet ends a gap, after which the server follows a leader."""
+        steady = gap.until and self._raft.sustained_from(gap.until.time_ns, self._timing.following_ns)
+        is_steady = steady is not None and abs(steady.time_ns - sent.time_ns) <= thresholds.TOGETHER_NS
+        return is_steady and self._is_led(sent)
 
     def _accepts(self, sender: ServerName, gap: SilentPeriod) -> bool:
         """Whether the sender of a request accepts the connection that the response needs.
