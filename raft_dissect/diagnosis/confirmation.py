@@ -11,10 +11,11 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.absences import is_hang_of_replaced_leader
 from raft_dissect.cluster.state.health import follows, health, is_campaigning
 from raft_dissect.diagnosis.kinds import KINDS
+from raft_dissect.util.addresses import split
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName
+    from raft_dissect.cluster.facts import Absence, AbsenceKind, ClusterFacts, ServerName
     from raft_dissect.diagnosis.findings import Finding
 
 
@@ -41,12 +42,13 @@ def return_ns(absence: Absence, facts: ClusterFacts) -> int:
     """
     if absence.kind == "gone" and absence.reached is None:
         return thresholds.BACKOFF_NS
-    return facts.timing.campaign_ns if absence.kind in ("cut_off", "unresponsive") else 0
+    is_doubtful = absence.kind in ("cut_off", "unresponsive") or _may_share_source(absence.server, facts)
+    return facts.timing.campaign_ns if is_doubtful else 0
 
 
 def end_ns(finding: Finding, facts: ClusterFacts) -> int:
     """Return how long ago a finding must have ended, for the same reason as in `return_ns`."""
-    if finding.kind == "server_gone":
+    if finding.kind in ("server_gone", "server_down", "silent_follower"):
         own = (found for found in facts.absences if (found.server, found.ended) == (finding.servers[0], finding.ended))
         return max((return_ns(absence, facts) for absence in own), default=0)
     return facts.timing.campaign_ns if finding.kind == "server_unresponsive" else 0
@@ -75,15 +77,23 @@ def shows_recovery(finding: Finding, facts: ClusterFacts) -> bool:
     return found.state == "healthy" or all(follows(facts, name, found.leader) for name in finding.servers)
 
 
-def shows_return(name: ServerName, facts: ClusterFacts) -> bool:
+def shows_return(name: ServerName, kind: AbsenceKind, facts: ClusterFacts) -> bool:
     """Whether an absence that the diagnosis no longer has is over. An unreachable server still requests votes."""
     leader = facts.current_leader
     if any(found.is_proven and not found.is_over for found in facts.rebindings if name in found.servers):
+        return False
+    if leader is None and kind == "cut_off":
         return False
     if not any(fault.stops_raft and not fault.ended for fault in facts.link_faults if name in fault[:2]):
         # A demoted server gets no heartbeats, so it requests votes even after its recovery.
         return leader is None or not is_campaigning(facts, name, leader) or name in health(facts).members.others
     return leader is not None and follows(facts, name, leader)  # it does not need the blocked link
+
+
+def _may_share_source(name: ServerName, facts: ClusterFacts) -> bool:
+    """Whether encrypted traffic that seems to be a server's may be that of another member behind the same NAT."""
+    server = facts.server(name) if facts.estimated else None
+    return server is not None and any(split(address)[0] != server.host for address in server.addresses)
 
 
 def _gone_ns(name: ServerName, facts: ClusterFacts) -> int:

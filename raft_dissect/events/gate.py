@@ -114,7 +114,7 @@ class Gate:
         name = _member(emitted.server, facts)
         seen = facts.last_seen(name)
         is_missing = not all(_is_over(found, facts, horizon) for found in facts.absences if found.server == name)
-        is_missing = is_missing or not confirmation.shows_return(name, facts)
+        is_missing = is_missing or not confirmation.shows_return(name, emitted.kind, facts)
         ended = None if is_missing or seen is None or seen <= emitted.place else emitted.ended or seen
         emitted = self._absences[key] = emitted._replace(server=name, ended=ended)
         if ended is not None and _is_over(emitted, facts, horizon):
