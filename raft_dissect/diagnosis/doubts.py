@@ -47,6 +47,8 @@ _DOUBTS = {
     "errors": "statements have been failing with SQL errors for {}",
     "stale": "it has stored no API heartbeat for {}, so all members may be listed as offline",
     "released": "writes failed moments ago",
+    "waited": "a recent statement waited for {}",
+    "busy": "it is busy, and {} is too short to rule out slow statements",
     "behind": "{server} has been lagging for at least {}",
 }
 """Maps each kind of `WriteDoubt` to its description."""
@@ -55,6 +57,8 @@ _CHECKS = {
     "contended": "find the busiest writers with `sql --top`, in a capture from `health --write`",
     "locked": "find the lock's holders with `sql --top`, in a capture from `health --write`",
     "released": "find the lock's holders with `sql --top`, in a capture from `health --write`",
+    "waited": "find it with `sql --top`, in a capture from `health --write`",
+    "busy": "capture for longer",
     "distant": "check the network between the members, and their logs for timeouts",
     "stalling": "check the voters' I/O and CPU load, and the size and frequency of their snapshots",
     "queueing": "check its load, and find the slowest statements with `sql --top`, in a capture from `health --write`",

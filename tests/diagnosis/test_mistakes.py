@@ -62,6 +62,10 @@ from tests.support.paths import TEST_DATA
         ("few-descriptors", "of 536 file descriptors", "degraded"),
         # Member 2 is killed, and member 3 has a wrong id.
         ("wrong-id-and-down", "sees no leader", "is leader"),
+        # The only member ends a statement of 7 s that began before the trace, and other writes time out.
+        ("busy-sole-voter", "rule out slow statements", "healthy"),
+        # The next such statement has just begun.
+        ("slow-statement.sole-voter", "statement waited", "healthy"),
     ],
 )
 def test_health_points_at_the_mistake(name, expected, wrong):

@@ -258,6 +258,8 @@ class WriteDoubt(NamedTuple):
         "errors",
         "stale",
         "released",
+        "busy",
+        "waited",
     ]
     seconds: float
     """How long a write took, how long it has been waiting, or how long writes have been failing.
@@ -272,6 +274,8 @@ class WriteDoubt(NamedTuple):
     statements. With `paused`, no heartbeat was seen for this long. With `starved`, `server` lacks CPU time.
     With `errors`, statements have been failing with SQL errors for this long. With `stale`, the leader of LXD or Incus
     has stored no heartbeat for this long. With `released`, a lock that is free again was held for this long.
+    With `busy`, a sole voter with a high CPU usage has been watched for only this long. With `waited`, a single
+    recent statement has waited for this long.
     """
     server: ServerName | None = None
     """The server that the doubt is about, unless that is the leader."""

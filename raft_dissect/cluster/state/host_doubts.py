@@ -21,7 +21,7 @@ from raft_dissect.values.host import HEARTBEAT_ROUND_SECONDS
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, Leadership, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
 
@@ -30,6 +30,7 @@ _LOSSY_SECONDS = 3
 _CONFLICTS = (5, 19)
 """SQLITE_BUSY and SQLITE_CONSTRAINT. Applications such as kine use them for optimistic locking."""
 _MANY_CONFLICTS = 10
+_BUSY_PERCENT = 25
 
 
 def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
@@ -55,8 +56,32 @@ def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
         _pauses(leader, facts, evidence),
         _released(leader, evidence),
         facts.write_doubt,
+        _single_wait(facts.current_leader, facts, evidence),
+        *(_busy(view, evidence) for view in facts.hosts),
     )
     return facts._replace(write_doubt=next(filter(None, doubts), None))
+
+
+def _single_wait(leadership: Leadership, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
+    """Return a doubt if one statement was slow moments ago, or is becoming slow. It may belong to a periodic job."""
+    leader, end = leadership.leader, evidence.end
+    waits = (wait for name, clients in evidence.clients if name == leader for wait in clients.all_waits())
+    periods = ((wait.request.place, wait.answered or wait.closed or end) for wait in waits if wait.is_execution)
+    own = ((first.time_ns, last.time_ns) for first, last in periods if first >= leadership.first)
+    recent = (
+        last - first for first, last in own if is_recent(last, end.time_ns) and not evidence.drops.within(first, last)
+    )
+    seconds = max(recent, default=0) / 1e9
+    is_slow = seconds - network_seconds(leader, facts, evidence) >= SLOW_NS / 1e9
+    return WriteDoubt("waited", seconds) if is_slow else None
+
+
+def _busy(view: HostView, evidence: Evidence) -> WriteDoubt | None:
+    """Prolong the watch of a busy sole voter. Without heartbeats, a slow statement shows only if its request does."""
+    watched_ns, load = evidence.end.time_ns - view.first.time_ns, view.facts.process and view.facts.process.load
+    if load is None or load.running_percent < _BUSY_PERCENT or watched_ns >= thresholds.STABLE_NS:
+        return None
+    return WriteDoubt("busy", watched_ns / 1e9) if view.is_sole_voter else None
 
 
 def _errors(leader: ServerName, evidence: Evidence) -> WriteDoubt | None:
