@@ -37,9 +37,9 @@ _LARGE_ID = 2**32
 KNOWN_VIOLATIONS = json.loads((TEST_DATA / "known_violations.json").read_text())
 """By law and capture: how the diagnosis still breaks it. An entry fails as soon as it is no longer true."""
 _ALWAYS = {
-    "prefix": ("listener-gone.wire", "far-apart", "13217-", "0393-", "15135-", "20415-", "20434-", "24126-"),
+    "prefix": ("listener-gone.wire", "far-apart", "13217-", "0393-", "15135-", "20415-", "20434-", "24126-", "35730-"),
     "member list": ("27007-", "35323-"),
-    "IPv6": ("11225-", "15100-", "s8-reorder10-canon-0.18.1."),
+    "IPv6": ("11225-", "15100-", "35620-", "s8-reorder10-canon-0.18.1."),
     "drops": (
         "s9-canon0.18.1+cowsql",
         "commits-what-is-lost",

@@ -210,7 +210,8 @@ def _has_unknown_source(outage: Outage, facts: ClusterFacts, evidence: Evidence)
     if outage.of_kind("unresolved") or evidence.raft_from(outage.receiver).first_from(0):
         return False
     is_multihomed = any(sum(map(is_literal, evidence.hosts(server.name))) > 1 for server in facts.servers)
-    return is_multihomed or bool(evidence.directory.shared)
+    is_translated = any(evidence.is_stray(leadership.leader) for leadership in facts.leaders[-1:])
+    return is_multihomed or is_translated or bool(evidence.directory.shared)
 
 
 def _is_between_rounds(name: ServerName, gap: SilentPeriod, facts: ClusterFacts) -> bool:

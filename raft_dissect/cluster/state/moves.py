@@ -140,7 +140,8 @@ def _is_in_use(lost: Unreached, appeared: Place, evidence: Evidence) -> bool:
     # The open sockets of a removed IPv6 address keep sending.
     active = evidence.opened_to(host, "accepted") if ":" in host else evidence.packets_from(host)
     since_ns = min(lost.place, appeared).time_ns + JUST_NOW_NS
-    return lost.kind != "refused" and active.within(since_ns, lost.last.time_ns) is not None
+    is_claimed = lost.kind not in _VACANT and since_ns <= evidence.confirmed_ns(host) <= lost.last.time_ns + RETRY_NS
+    return lost.kind != "refused" and (is_claimed or active.within(since_ns, lost.last.time_ns) is not None)
 
 
 def _runs_meanwhile(server: ServerFact, lost: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
