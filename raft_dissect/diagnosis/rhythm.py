@@ -11,6 +11,7 @@ from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.network import HIGH_MEDIAN_RTT_SECONDS, high_round_trip, is_measured
 from raft_dissect.diagnosis.words import seconds_between, server
+from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.util.units import SECOND_NS, duration
 from raft_dissect.values import Place
 
@@ -105,6 +106,9 @@ def _stalls(name: ServerName, leader: ServerName, since_ns: int, evidence: Evide
     """Return the pauses in a follower's responses while its host kept acknowledging the requests."""
     for first, last in evidence.raft_from(name, leader).gaps(since_ns, evidence.end.time_ns):
         if first is not None and last is not None and first.time_ns >= since_ns:
+            # The leader's pauses below PAUSE_NS are not recorded, so only the excess is known to be a wait.
+            if last.time_ns - first.time_ns < PAUSE_NS + thresholds.IN_FLIGHT_NS:
+                continue
             steady = [evidence.raft_from(leader, name), *([evidence.packets(name)] if evidence.sees_tcp else [])]
             if not any(next(activity.gaps(first.time_ns, last.time_ns - 1), None) for activity in steady):
                 yield first, last
