@@ -74,6 +74,8 @@ class _Server:
             stopped = next(sending.gaps(silence.place.time_ns, self._end.time_ns), None)
             idle_ns = self._end.time_ns if stopped is None or stopped.since is None else stopped.since.time_ns
             served = self._delivery.working.first_from(idle_ns + self._timing.following_ns)
+            if served and not self._facts.acting_leader(served.time_ns):
+                served = min(served, self._woken(silence) or served)  # a leader that stepped down is owed nothing
             ended = min(filter(None, (silence.ended, served)), default=None)
             episode = self._delivery.episode(silence.place, begun, ended, asked=begun)
             if "link answered" in episode.attempts and (woken := self._woken(silence)):
