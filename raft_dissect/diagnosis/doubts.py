@@ -57,7 +57,7 @@ _CHECKS = {
     "contended": "find the busiest writers with `sql --top`, in a capture from `health --write`",
     "locked": "find the lock's holders with `sql --top`, in a capture from `health --write`",
     "released": "find the lock's holders with `sql --top`, in a capture from `health --write`",
-    "waited": "find it with `sql --top`, in a capture from `health --write`",
+    "waited": "find it with `sql`, in a capture from `health --write`",
     "busy": "capture for longer",
     "distant": "check the network between the members, and their logs for timeouts",
     "stalling": "check the voters' I/O and CPU load, and the size and frequency of their snapshots",
