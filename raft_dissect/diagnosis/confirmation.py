@@ -48,7 +48,7 @@ def return_ns(absence: Absence, facts: ClusterFacts) -> int:
 
 def end_ns(finding: Finding, facts: ClusterFacts) -> int:
     """Return how long ago a finding must have ended, for the same reason as in `return_ns`."""
-    if finding.kind in ("server_gone", "server_down", "silent_follower"):
+    if finding.kind == "server_gone" or (facts.estimated and finding.kind in ("server_down", "silent_follower")):
         own = (found for found in facts.absences if (found.server, found.ended) == (finding.servers[0], finding.ended))
         return max((return_ns(absence, facts) for absence in own), default=0)
     return facts.timing.campaign_ns if finding.kind == "server_unresponsive" else 0
