@@ -318,11 +318,8 @@ class Observers:
         """
         first_ns, last_ns = tested
         period = first_ns - thresholds.RETRY_NS, last_ns
-        if not self._evidence.sees_tcp:
-            # System calls do not show a contested address, which lets each peer through for a moment now and then.
-            earlier = self._failing(observer, peer, (first_ns - thresholds.NEIGHBOUR_NS, first_ns))
-            if earlier and not signs.sustained_from(first_ns, thresholds.RETRY_NS):
-                return False
+        if not self._evidence.sees_tcp and self._is_erratic(observer, peer, signs, tested):
+            return False
         outages = self._failing(peer, observer, period)
         # For Raft, only the direction of the responses matters. A failed system call does not show which one failed.
         if "raft unanswered" not in episode.attempts or not self._evidence.sees_tcp:
@@ -332,6 +329,23 @@ class Observers:
                 return True
             first_ns = max(first_ns, _all_back_ns(outage, episode))
         return signs.within(first_ns, last_ns) is not None
+
+    def _is_erratic(self, observer: ServerName, peer: ServerName, signs: LifeSigns, tested: _Period) -> bool:
+        """Whether a peer was heard only briefly, and attempts to reach it failed too.
+
+        System calls do not show a contested address, which lets each peer through for a moment now and then.
+        """
+        first_ns, last_ns = tested
+        if signs.sustained_from(first_ns, thresholds.RETRY_NS):
+            return False
+        if self._failing(observer, peer, (first_ns - thresholds.NEIGHBOUR_NS, first_ns)):
+            return True
+        evidence = self._evidence
+        requests, wait_ns = evidence.raft_from(observer, peer), evidence.timing.following_ns
+        return any(
+            until and requests.within(since.time_ns + wait_ns if since else 0, until.time_ns - wait_ns)
+            for since, until in evidence.raft_from(peer, observer).gaps(first_ns, last_ns)
+        )
 
     def _may_have_moved(self, observer: ServerName, episode: Episode) -> bool:
         """Whether the packets of other hosts may be going to a second address of the observer, which no member knows.
