@@ -41,7 +41,7 @@ def return_ns(absence: Absence, facts: ClusterFacts) -> int:
     all along, it follows its leader again only if it has stopped requesting votes.
     """
     if absence.kind == "gone" and absence.reached is None:
-        return thresholds.BACKOFF_NS
+        return thresholds.BACKOFF_NS + thresholds.BLOCKED_NS  # until the next attempt, and until that has failed
     is_doubtful = absence.kind in ("cut_off", "unresponsive") or _may_share_source(absence.server, facts)
     return facts.timing.campaign_ns if is_doubtful else 0
 
@@ -82,7 +82,8 @@ def shows_return(name: ServerName, kind: AbsenceKind, facts: ClusterFacts) -> bo
     leader = facts.current_leader
     if any(found.is_proven and not found.is_over for found in facts.rebindings if name in found.servers):
         return False
-    if leader is None and kind == "cut_off":
+    is_isolated = name == facts.vantage and any(a.evidence == "isolated" and not a.ended for a in facts.absences)
+    if is_isolated or (leader is None and kind == "cut_off"):
         return False
     if not any(fault.stops_raft and not fault.ended for fault in facts.link_faults if name in fault[:2]):
         # A demoted server gets no heartbeats, so it requests votes even after its recovery.

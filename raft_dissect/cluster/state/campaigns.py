@@ -24,6 +24,29 @@ def campaigning(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> It
             yield from _unled(name, leader, rounds, facts, evidence)
 
 
+def until_reached(episode: Episode, facts: ClusterFacts, evidence: Evidence) -> Episode:
+    """Prolong a silence that ended with vote requests. They show that a server runs, but not that it receives.
+
+    Its next other message ends the silence, provided that the capture would show one.
+    """
+    name, ended, leader = episode.server, episode.ended, facts.current_leader
+    if ended is None or "link answered" in episode.attempts:
+        return episode
+    if (leader and facts.vantage not in (name, leader.leader)) or not _is_addressed(name, facts, evidence):
+        return episode
+    first_ns, sent = ended.time_ns - thresholds.IN_FLIGHT_NS, evidence.raft_from(name)
+    later = takewhile(lambda election: election.place.time_ns >= first_ns, reversed(facts.elections))
+    for election in reversed([election for election in later if election.candidate == name]):
+        if ended is None or election.place.time_ns - ended.time_ns > thresholds.IN_FLIGHT_NS:
+            break
+        following = sent.first_from(election.place.time_ns + thresholds.IN_FLIGHT_NS)
+        if (following or evidence.end).time_ns - election.place.time_ns > evidence.timing.election_ns:
+            break
+        ended = following
+    is_prompt = (ended or evidence.end).time_ns - first_ns < evidence.timing.following_ns
+    return episode if is_prompt else episode._replace(ended=ended)
+
+
 def _unled(
     name: ServerName, leader: Leadership, rounds: Sequence[Place], facts: ClusterFacts, evidence: Evidence
 ) -> Iterator[Episode]:

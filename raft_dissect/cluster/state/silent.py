@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.state.campaigns import campaigning, is_spare
+from raft_dissect.cluster.state.campaigns import campaigning, is_spare, until_reached
 from raft_dissect.cluster.state.causes import Episode, attempts
 from raft_dissect.cluster.state.delivery import Delivery
 from raft_dissect.cluster.state.quorum import quorum
@@ -33,7 +33,8 @@ def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: 
     # A new replica owes no response until it has received and persisted the database.
     due = (episode for episode in found if not facts.is_joining(name, episode.ended or evidence.end))
     unanswered = (episode for episode in due if not server.may_respond(episode))
-    episodes = [*unanswered, *server.as_former_leader(), *campaigning(facts, name, evidence)]
+    episodes = [until_reached(episode, facts, evidence) for episode in (*unanswered, *server.as_former_leader())]
+    episodes += campaigning(facts, name, evidence)
     return episodes or [*server.when_demoted(), *server.throughout()]
 
 
