@@ -142,7 +142,8 @@ def past_silences(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield the latest ended periods without a visible leader that no single server or link explains."""
     gaps = [gap for gap in facts.leader_unknown if gap.cause in UNSEEN_LEADER]
     past = (absence for absence in facts.absences if absence.evidence == "isolated" and absence.ended)
-    if while_led := [absence for absence in past if not any(absence.overlaps(gap.first, gap.last) for gap in gaps)]:
+    long = [gap for gap in gaps if gap.last.time_ns - gap.first.time_ns >= facts.timing.hung_ns]
+    if while_led := [absence for absence in past if not any(absence.overlaps(gap.first, gap.last) for gap in long)]:
         yield _unanswered(facts, while_led)
     for gap in gaps[-MAX_SEPARATE_FINDINGS:]:
         yield from _past_silence(facts, gap)

@@ -136,13 +136,13 @@ class EncryptedClusters:
         return found
 
     def _listed(self, observations: Observations) -> list[tuple[set[str], set[int]]]:
-        """Return the members on the user's list that fail to reach each other, even if only ARP requests show that."""
+        """Return the members on the user's list that failed to reach each other, even if only ARP shows that."""
         members = () if observations.supplied_members is None else observations.supplied_members.members
         ports = {host: split(member.address)[1] for member in members for host in hosts_of(member)}
         hosts: set[str] = set()
         for attempt in self.reach.by_address() if ports else ():
             ends = {str(attempt.sender), split(attempt.address)[0]}
-            if len(ends & ports.keys()) == 2 and attempt.ended is None and attempt.times > 1:
+            if len(ends & ports.keys()) == 2 and attempt.times > (MIN_REFUSALS if attempt.ended else 1):
                 hosts |= ends
         used = {int(ports[host]) for host in hosts if ports[host].isdecimal()}
         return [(hosts, used)] if used else []
@@ -176,7 +176,7 @@ class EncryptedClusters:
             for attempt in self.reach.by_address()
             if attempt.kind not in ("unresolved", "too_big")
             and (attempt.kind != "unacknowledged" or attempt.address in observations.routes)  # not to a client's port
-            and attempt.ended is None
+            and (attempt.ended is None or _is_mutual(str(attempt.sender), attempt.address, observations))
             and attempt.last.time_ns - attempt.place.time_ns >= SECOND_NS
         ]
         # Between peers, one rejection is enough.

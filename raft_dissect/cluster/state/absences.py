@@ -194,12 +194,15 @@ def _unreached(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Itera
             yield Episode(name, attempts(), first, first, outage.ended)
         return
     gap = evidence.packets(name).gap_at(first.time_ns + thresholds.IN_FLIGHT_NS)
-    if outage.is_up or gap is None or _is_pause(gap, outage, evidence) or _is_stray_attempt(gap, outage, evidence):
+    if outage.is_up or gap is None or _is_stray_attempt(gap, outage, evidence):
         return
+    is_pause = _is_pause(gap, outage, evidence)
+    if is_pause and (gap.until or evidence.end).time_ns - first.time_ns < thresholds.RETRY_NS:
+        return  # slow Raft timers explain a longer silence, but not why TCP failed for so long
     since = gap.since or first
     begun = since if first.time_ns - since.time_ns <= evidence.timing.campaign_ns else first
     ended = gap.until or next((failure.back for failure in outage.failures if failure.back and not failure.ended), None)
-    if _is_between_rounds(name, gap, facts) or _has_unknown_source(outage, facts, evidence):
+    if is_pause or _is_between_rounds(name, gap, facts) or _has_unknown_source(outage, facts, evidence):
         yield Episode(name, attempts(), first, begun, ended)
     else:
         yield Episode(name, attempts("host unanswered"), first, begun, ended, "unacknowledged", outage.ended)
