@@ -9,6 +9,7 @@ from raft_dissect.cluster.state.hosts import (
     voters_of,
 )
 from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
+from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.upgrades import unaccounted_members
@@ -101,10 +102,23 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     tried = () if members.is_known else (failure.receiver for failure in facts.unreached if failure.sender == leader)
     unstable = [name for name in dict.fromkeys((*members.voters, *tried)) if is_unstable(facts, name)]
     if not unstable:
-        return unaccounted_members(facts)
+        return unaccounted_members(facts) or _recent_election(facts)
     return Step(
         f"{servers(unstable)} restarted or disconnected moments ago",
         f"check the log of {servers(unstable)}, unless a restart was planned; capture for longer",
+    )
+
+
+def _recent_election(facts: ClusterFacts) -> Step | None:
+    """Return the doubt about a leader that was elected during a check. It may fail as its predecessor did."""
+    leadership = facts.current_leader
+    if leadership is None or not facts.hosts or not any(found.term == leadership.term for found in facts.elections):
+        return None
+    if leadership.last.time_ns - leadership.first.time_ns >= STABLE_NS:
+        return None
+    return Step(
+        f"the election was only {duration(leadership.seconds)} ago",
+        "check the previous leader's log, unless the change was planned; capture for longer",
     )
 
 

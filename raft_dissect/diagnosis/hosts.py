@@ -129,9 +129,8 @@ def _storage(view: HostView, name: ServerName) -> Iterator[Finding]:
         text = Description("has a read-only data directory", "it cannot persist entries or votes")
         yield _finding("storage_unwritable", name, text, Advice("check the kernel log for disk errors"), "problem")
     elif free_bytes is not None and free_bytes < SEGMENT_BYTES:
-        text = Description(
-            "has a full disk", f"{free_bytes >> 10:,} KiB are free for its data directory, or no inode is"
-        )
+        summary = "has a full disk" if free_bytes else "has a full disk, or no free inode"
+        text = Description(summary, f"its data directory can grow by {free_bytes >> 10:,} KiB")
         advice = Advice(FREE_SPACE)
         yield _finding("storage_unwritable", name, text, advice, "problem")
     elif (detail := _slow_disk(view)) is not None:

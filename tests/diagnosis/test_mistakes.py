@@ -31,6 +31,12 @@ from tests.support.paths import TEST_DATA
         ("directory-deleted", "server 10.77.0.3 writes to a Raft log that was deleted", "not a member"),
         # The leader's `database/global` is renamed while it runs.
         ("directory-moved", "move `database/global` back", "healthy"),
+        # At the spare. The only voter tried to leave the cluster, and both members log "no known leader".
+        ("voter-removed", "run `health` on a voter", "is leader"),
+        # A query crashes each leader. Member 2 was elected during the check, and crashed 4 s after it.
+        ("leaders-crash", "the election was only", "healthy"),
+        # The file system of member 1 has no inodes left, but 87 % of its blocks are free.
+        ("no-inodes", "no free inode", "healthy"),
         # A damaged segment held the joins of the other two members, which now get status 403.
         ("log-truncated", "server node1 discarded damaged log segments", "healthy"),
         # Without --probe.

@@ -29,7 +29,7 @@ def settled(facts: ClusterFacts, gaps: Sequence[Leaderless], evidence: Evidence 
     `facts.leader_unknown` has those of the `gaps` in which the messages alone do not rule out a leader.
     Invariant: a period that counts as leaderless while it lasts still does after it has ended.
     """
-    if (sole := next(_silent_leaders(facts), None)) is not None:
+    if (sole := next(_silent_leaders(facts, evidence), None)) is not None:
         facts = facts._replace(leaders=(*facts.leaders, sole), estimated=False)
         gaps = [gap for gap in gaps if gap.ended_by != "capture_end"]
     doubts = {gap.first: gap.cause for gap in facts.leader_unknown}
@@ -47,12 +47,23 @@ def settled(facts: ClusterFacts, gaps: Sequence[Leaderless], evidence: Evidence 
     return facts._replace(leaderless=tuple(leaderless), leader_unknown=tuple(unknown))
 
 
-def _silent_leaders(facts: ClusterFacts) -> Iterator[Leadership]:
+def _silent_leaders(facts: ClusterFacts, evidence: Evidence | None) -> Iterator[Leadership]:
     """Yield the leadership of a sole voter, which only a host can show."""
     for view in facts.hosts:
-        if (leader := sole_leader(facts, view)) is not None and health(facts).leader is None:
+        leader = sole_leader(facts, view) if health(facts).leader is None else None
+        if leader is not None and not (evidence and _seeks_leader(view.server, leader, evidence)):
             term = view.facts.term if leader == view.server else 0
             yield Leadership(term, leader, view.first, facts.end or view.place, "capture_end")
+
+
+def _seeks_leader(spare: ServerName | None, voter: ServerName, evidence: Evidence) -> bool:
+    """Whether a spare and its last known voter keep asking each other for the leader. A spare's list may be stale."""
+    recently = evidence.end.time_ns - thresholds.STABLE_NS, evidence.end.time_ns
+    if spare is None or spare == voter or evidence.at_port(voter, "led").within(*recently):
+        return False
+    opened = (evidence.at_port(to, "accepted", by).starts(*recently) for to, by in ((spare, voter), (voter, spare)))
+    is_asked = evidence.at_port(spare, "leaderless", voter).within(*recently) is not None
+    return is_asked and all(len(places) > thresholds.MIN_REFUSALS for places in opened)
 
 
 class _Periods:
