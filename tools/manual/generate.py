@@ -378,7 +378,7 @@ def figures() -> str:
         f"  contained evidence of it. An automatic check found false statements in {false} of all {views}.\n"
         f"- In a blind trial on incidents from public reports, `health --probe` named the cause or the faulty server\n"
         f"  in {solved}. On {false_views.replace('/', ' of ')} members, it made a false statement.\n"
-        "  Earlier trials were worse.\n"
+        "  Results vary between trials.\n"
     )
 
 
