@@ -413,7 +413,7 @@ KINDS: dict[str, Kind] = {
     "empty_log": Kind(
         "a follower has no log and gets none, as after a reinstallation at a member's address",
         replication.empty_logs,
-        ("slow_catch_up", "lagging_follower"),
+        ("slow_catch_up", "lagging_follower", "server_unresponsive"),
         tracks_end=True,
         topics=("membership",),
         subject="catch_up",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.state.reinstalled import ignored_rejections
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.words import SAFE_REJOIN, seconds_between, server
 from raft_dissect.util.units import counted, duration
@@ -83,22 +84,9 @@ def lost_entries(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def empty_logs(facts: ClusterFacts) -> Iterator[Finding]:
-    """Report followers without a log, to which the leader keeps sending the same entries instead of earlier ones.
-
-    A leader goes back after the first such rejection, unless that comes from an id that is not in its configuration.
-    """
-    leader, due_ns = facts.current_leader, facts.timing.following_ns
-    if leader is None:
-        return
-    sent_entries = {pair.follower for pair in facts.replication if pair.leader == leader.leader and pair.entries}
-    for catch_up in {found.follower: found for found in facts.catch_ups if found.term == leader.term}.values():
-        name = catch_up.follower
-        if name not in sent_entries or catch_up.snapshot or catch_up.matched is not None:
-            continue
-        own = [found for found in facts.rejections if found.by == name and found.place >= catch_up.place]
-        if not own or any((found.rejected, found.last_log_index) != (own[0].rejected, 0) for found in own):
-            continue
-        if own[-1].place.time_ns >= max(own[0].place.time_ns + due_ns, leader.last.time_ns - due_ns):
+    """Report followers without a log, to which the leader keeps sending the same entries instead of earlier ones."""
+    for name, leader in {found.follower: found.leader for found in facts.catch_ups}.items():
+        if own := ignored_rejections(facts, name):
             yield Finding.of(
                 severity="problem",
                 kind="empty_log",
@@ -108,7 +96,7 @@ def empty_logs(facts: ClusterFacts) -> Iterator[Finding]:
                     context="A leader ignores a server that has the address of a member, but another id.",
                 ),
                 advice=Advice(f"check whether {server(name)} was reinstalled", f"If so, {SAFE_REJOIN}."),
-                servers=(name, leader.leader),
+                servers=(name, leader),
                 evidence=(own[0].place, own[-1].place),
             )
 

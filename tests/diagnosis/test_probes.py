@@ -92,6 +92,7 @@ def rejecting(*entries, last):
 def test_the_leader_names_a_member_that_was_reinstalled_without_being_removed(health):
     line = health(host(1, THREE, {}), rejecting(command(2), last=0), 4)
     assert "server node3 has an empty log, and is not catching up: check whether it was reinstalled" in line
+    assert "2/3 voters up; one more failure loses quorum" in line
 
 
 def test_a_follower_that_rejects_only_heartbeats_may_be_installing_a_snapshot(health):

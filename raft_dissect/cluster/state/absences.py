@@ -5,7 +5,7 @@ An episode is a period in which attempts to reach a server failed. Each layer re
 - the port and the process: refusals, closed connections and exits (`down.py`).
 - the host: no packet, despite TCP retransmissions or neighbour requests.
 - the link: it is blocked between the server and its leader (`partitions.py`), or TLS fails on it (`handshakes.py`).
-- Raft: requests remain unanswered (`silent.py`).
+- Raft: requests remain unanswered (`silent.py`), or another server responds to them (`reinstalled.py`).
 - the inspection of its host, and probes (`hosts.py`). They show the present state, but not when it began.
 
 The table in `causes.py` turns each episode into an absence. Where two overlap, the one listed first takes precedence.
@@ -25,6 +25,7 @@ from raft_dissect.cluster.state.hosts import inspected, refuses_while_running
 from raft_dissect.cluster.state.losses import is_lossy
 from raft_dissect.cluster.state.observer import Observers
 from raft_dissect.cluster.state.partitions import cut_off
+from raft_dissect.cluster.state.reinstalled import displaced
 from raft_dissect.cluster.state.silent import silent
 from raft_dissect.util.addresses import is_literal
 from raft_dissect.util.units import NEVER_NS
@@ -87,6 +88,7 @@ def _from_silence(
     # A failed attempt that shows no outcome for any layer explains no more than a missing response.
     yield [
         *(episode for episode in unreached if not episode.attempts),
+        *displaced(facts, name),
         *_at_doubtful_address(name, outages, facts.rebindings, evidence),
         *(kept for found in unanswered if (kept := _with_delivery(found, outages, facts, evidence))),
     ]
