@@ -338,9 +338,7 @@ def _least_ns(outage: Outage, others: Sequence[Outage], evidence: Evidence) -> i
     if _is_mutual(outage, others):
         return thresholds.GONE_NS
     is_one_stall = outage.failures[0].ended is not None and _is_timeout(outage.failures[0])
-    if len(outage.failures) == 1 and (
-        _has_other_losses(outage, others, evidence) or (is_one_stall and _is_selective(outage, evidence))
-    ):
+    if len(outage.failures) == 1 and (is_one_stall or _has_other_losses(outage, others, evidence)):
         return thresholds.LOSSY_STALL_NS
     served = evidence.at_port(outage.receiver, "served", outage.sender)
     selective = evidence.at_port(outage.receiver, "selective", outage.sender)
