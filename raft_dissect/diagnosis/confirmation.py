@@ -64,6 +64,8 @@ def finding_ns(finding: Finding, facts: ClusterFacts) -> int:
         return facts.timing.reconnect_ns - thresholds.JUST_NOW_NS  # as for its absence
     if finding.kind == "partition" and not _blocks_new_connections(finding, facts):
         return facts.timing.reconnect_ns  # until then, a firewall that has lost its state looks the same
+    if finding.kind in ("vain_candidate", "former_member") and not health(facts).members.is_known:
+        return thresholds.ROLES_NS  # until then, a healthy spare looks the same
     return least_ns
 
 
@@ -83,7 +85,7 @@ def shows_return(name: ServerName, kind: AbsenceKind, facts: ClusterFacts) -> bo
     if any(found.is_proven and not found.is_over for found in facts.rebindings if name in found.servers):
         return False
     is_isolated = name == facts.vantage and any(a.evidence == "isolated" and not a.ended for a in facts.absences)
-    if is_isolated or (leader is None and kind == "cut_off"):
+    if is_isolated or (leader is None and kind in ("cut_off", "unresponsive")):
         return False
     if not any(fault.stops_raft and not fault.ended for fault in facts.link_faults if name in fault[:2]):
         # A demoted server gets no heartbeats, so it requests votes even after its recovery.

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from raft_dissect.capture.member_files import read_members
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.dissection import Dissection
 from raft_dissect.events import Watch
@@ -127,9 +128,10 @@ def test_heartbeats_that_are_read_ahead_do_not_hide_a_hung_server() -> None:
 def test_heartbeats_that_are_read_ahead_do_not_confirm_a_finding_early() -> None:
     """A removed server is recognized once the leader has sent heartbeats to the others for two more seconds."""
     path = TEST_DATA / "drills" / "3113-go-tls-4-removed-follower" / "at3.process.late.pcapng.xz"
+    members = read_members(path.with_name("cluster.yaml"))
 
     def findings(*, together: bool) -> list[tuple[int, Finding]]:
-        dissection, clusters = Dissection(path), Clusters(Analysis)
+        dissection, clusters = Dissection(path, members=members), Clusters(Analysis)
         driver = WatchDriver(clusters, Watch(clusters, dissection), dissection)
         polls = (poll for tick in dissection.beats(TICK_NS, together=together) for poll in driver.take(*tick))
         return [(now_ns, event.fact) for now_ns, events in polls for event in events if event.kind == "finding_begun"]
