@@ -330,7 +330,7 @@ def _unsure(
     if follower is not None and found.state == "unknown":
         reason = f"{'' if known.remarks else 'no fault found: '}{subject}; {_sight_of_others(facts.hosts[0], known)}"
         if not (facts.estimated or facts.last_write or any(pair.entries for pair in facts.replication)):
-            reason += "; no write was seen, and failed writes show only on the leader"
+            reason += "; no write was seen"
         return known._replace(reason=reason, next_step=capture_at(facts, found))
     return None
 
@@ -408,8 +408,8 @@ def _inspected_follower(facts: ClusterFacts, found: Condition) -> ServerName | N
 def _sight_of_others(view: HostView, found: Condition) -> str:
     probed = {probed for probed, probe in view.probes if probe.outcome == "responded"}
     if probed and probed >= {row.server for row in found.table} - {view.server}:
-        return "the other members respond, but only the leader sees whether they keep up"
-    return "only the leader sees the other followers"
+        return "the other members respond, but only the leader sees their lag, and whether writes fail"
+    return "only the leader sees the other followers, and whether writes fail"
 
 
 def _why_followers_are_unknown(facts: ClusterFacts, leader: ServerName, members: Quorum) -> str:
