@@ -11,10 +11,11 @@ from raft_dissect.diagnosis.words import seconds_between, server, servers
 from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Collection, Iterator
 
     from raft_dissect.cluster.facts import ClusterFacts, CommitStall, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.cluster.state.quorum import Quorum
 
 
 def stalled_commits(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
@@ -27,10 +28,17 @@ def stalled_commits(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding
         ]
         acknowledged = [name for name in followers if name in stall.acknowledged]
         awaited = [name for name in followers if name in stall.awaited]
-        if acknowledged and members.all_vote and members.shows_all and len(acknowledged) + 1 >= members.needed:
-            yield _finding(stall, "enough followers acknowledged it", [stall.leader])
+        if awaits_leader(members, acknowledged):
+            detail = "enough followers acknowledged it" if acknowledged else "it is the only voter"
+            yield _finding(stall, detail, [stall.leader])
         elif len(followers) + 1 >= members.needed:
             yield _finding(stall, f"{servers(awaited)} did not acknowledge it" if awaited else "", awaited)
+
+
+def awaits_leader(members: Quorum, acknowledged: Collection[ServerName]) -> bool:
+    """Whether the leader's own write would complete the quorum for an entry that these followers have persisted."""
+    votes = sum(name in acknowledged for name in members.voters)
+    return members.all_vote and members.shows_all and votes + 1 >= members.needed
 
 
 def _responds(name: ServerName, stall: CommitStall, facts: ClusterFacts, evidence: Evidence) -> bool:

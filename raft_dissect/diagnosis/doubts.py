@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.health import is_unstable
-from raft_dissect.cluster.state.hosts import (
-    voters_of,
-)
-from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
+from raft_dissect.cluster.state.hosts import voters_of
+from raft_dissect.cluster.state.quorum import quorum
+from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing, is_recent
 from raft_dissect.cluster.thresholds import STABLE_NS
+from raft_dissect.diagnosis.commits import awaits_leader
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.upgrades import unaccounted_members
-from raft_dissect.diagnosis.words import server, servers
+from raft_dissect.diagnosis.words import seconds_between, server, servers
 from raft_dissect.util.references import joined
 from raft_dissect.util.units import counted, duration
 
@@ -156,12 +156,33 @@ def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> S
         return Step(fault, "find the statement and its client with `sql`, in a capture from `health --write`")
     if doubt.kind == "behind" and doubt.is_repeated:
         return Step(fault, f"check the disk and the load of {suspect}, and the bandwidth to it")
-    slow = [name for name, run in current_slow_stores(facts).items() if run.is_repeated]
-    if doubt.server is not None and doubt.kind in ("slow", "unanswered") and doubt.seconds >= _LONG_STALL_SECONDS:
-        slow = [doubt.server]
-    if doubt.server is None and (slow or doubt.is_repeated):
-        slow.append(leader)  # the followers hide the leader's own disk
+    slow = _slow_servers(facts, doubt, leader)
     disks = f"check the disk{'s' * (len(slow) > 1)} and the load of {servers(slow)}" if slow else ""
     if any(is_queueing(facts, leader, name) for name in slow):
         disks = f"check the bandwidth from the leader; {disks}"
     return Step(fault, joined("; ", (disks, "capture for longer")).template)
+
+
+def _slow_servers(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> list[ServerName]:
+    """Return the servers whose disks may explain a doubt."""
+    runs = current_slow_stores(facts).items()
+    slow = [name for name, run in runs if run.is_repeated or run.mean_seconds >= _LONG_STALL_SECONDS]
+    is_long = doubt.kind in ("slow", "unanswered") and doubt.seconds >= _LONG_STALL_SECONDS
+    if doubt.server is not None:
+        return [doubt.server] if is_long else slow
+    is_alone = is_long and voters_of(facts) == [leader]
+    # Slow followers hide the leader's own disk.
+    return [*slow, leader] if slow or doubt.is_repeated or is_alone or _delays_commits(facts, leader) else []
+
+
+def _delays_commits(facts: ClusterFacts, leader: ServerName) -> bool:
+    """Whether recent commits waited for the leader alone. A follower's system calls do not prove its responses."""
+    if facts.end is None or facts.link_faults or not (facts.sees_tcp or facts.vantage == leader):
+        return False
+    waits = (
+        seconds_between(stall.begun, stall.last)
+        for stall in facts.commit_stalls
+        if stall.leader == leader and is_recent(stall.last.time_ns, facts.end.time_ns)
+        if awaits_leader(quorum(facts, stall.last), stall.acknowledged)
+    )
+    return sum(waits) >= _LONG_STALL_SECONDS

@@ -10,10 +10,10 @@ from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
 
-def capture(folder, stored, stalled_seconds=10, entry_term=2):
-    """Ten seconds of heartbeats. `stored` has each follower's last index until the entry is committed."""
+def capture(folder, stored, stalled_seconds=10, entry_term=2, seconds=10):
+    """Only heartbeats. `stored` has each follower's last index until the entry is committed."""
     script = Script()
-    for time in range(0, 10_000, 500):
+    for time in range(0, seconds * 1000, 500):
         is_over = time >= stalled_seconds * 1000
         fields = {"term": 2, "prev_log_term": entry_term, "prev_log_index": 8, "leader_commit": 7 + is_over}
         script.at(time)
@@ -42,6 +42,20 @@ def test_a_stall_is_charged_to_the_servers_that_have_not_persisted_the_entry(tmp
     (finding,) = stalls(file)
     assert finding["advice"].startswith(advice)
     assert run("health", file).code == 10
+
+
+@pytest.mark.parametrize(("stored", "seconds", "is_named"), [((8, 8), 4, True), ((8, 8), 2, False), ((7, 7), 4, False)])
+def test_a_stall_too_short_for_a_finding_points_to_the_leaders_disk(tmp_path, stored, seconds, is_named):
+    line = run("health", capture(tmp_path, stored, seconds=seconds)).out
+    assert line.startswith("unknown")
+    assert ("check the disk and the load of server 1;" in line) == is_named
+
+
+def test_a_sole_voter_waits_for_no_stand_by(tmp_path):
+    members = tmp_path / "cluster.yaml"
+    members.write_text("".join(f"- Address: 10.0.0.{n}:9000\n  ID: {n}\n  Role: {n - 1}\n" for n in (1, 2)))
+    line = run("health", "--members", str(members), capture(tmp_path, (8,))).out
+    assert "commits have stalled: check the disk of server 1 " in line
 
 
 def test_a_stall_stays_reported_after_the_commit(tmp_path):
