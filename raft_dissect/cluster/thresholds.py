@@ -40,6 +40,8 @@ STALE_NS = 10 * SECOND_NS
 """A client that uses timeouts finds the new leader within this time."""
 WRITING_NS = 15 * SECOND_NS
 """A write counts as evidence of the cluster's current state for this long. An idle LXD writes every 10 s."""
+LAST_WRITE_NS = 60 * SECOND_NS
+"""A slow write stands for this long, unless a fast one follows. This outlasts the longest default watch of `health`."""
 RECENT_NS = 15 * SECOND_NS
 """Each poll re-evaluates the evidence from this long before the previous poll onwards."""
 

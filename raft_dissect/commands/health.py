@@ -22,6 +22,7 @@ from raft_dissect.commands.each_options import add_each, wants_each
 from raft_dissect.commands.exits import HEALTH, complain, ignore_broken_pipe, usage
 from raft_dissect.commands.members import load_members
 from raft_dissect.commands.referral import (
+    awaits_write,
     began_late,
     referred_to_leader,
     sees_all_it_can,
@@ -341,7 +342,7 @@ def _watch(
         is_conclusive = worst(found) in stop.states or (
             is_final and sees_all_it_can(report, found, detected, needs_write=options.probe)
         )
-        if is_final and began_late(report, found):
+        if is_final and (began_late(report, found) or (awaits_write(report, found) and not options.nagios)):
             is_conclusive = False
         if is_late or (is_conclusive and not _is_pending(dissection, options, detected)):
             is_blind = all(each.state == "unknown" and each.leader is None for each in found)

@@ -63,8 +63,8 @@ def sees_all_it_can(
     )
     if local is None or awaits_promotion:
         return False
-    awaits_write = needs_write and not any(map(_has_stored, report.all_clusters))
-    return is_idle or (leader_to_ask(report, conditions, local) is not None and not awaits_write)
+    lacks_write = needs_write and not any(map(_has_stored, report.all_clusters))
+    return is_idle or (leader_to_ask(report, conditions, local) is not None and not lacks_write)
 
 
 def began_late(report: Report, conditions: tuple[Condition, ...]) -> bool:
@@ -74,6 +74,15 @@ def began_late(report: Report, conditions: tuple[Condition, ...]) -> bool:
         for facts in report.all_clusters
         for view in facts.hosts
         for leadership in facts.leaders[:1]
+    )
+
+
+def awaits_write(report: Report, conditions: tuple[Condition, ...]) -> bool:
+    """Whether a check without a fault has yet to see a write. An idle LXD or Incus cluster commits one every 10 s."""
+    return all(found.state in ("healthy", "unknown") for found in conditions) and any(
+        view.facts.log_idle_seconds is not None and facts.replication and not _has_stored(facts)
+        for facts in report.all_clusters
+        for view in facts.hosts
     )
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.state.health import is_unstable
 from raft_dissect.cluster.state.hosts import voters_of
 from raft_dissect.cluster.state.quorum import quorum
-from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing, is_recent
+from raft_dissect.cluster.state.writes import current_commit_stalls, current_slow_stores, is_queueing
 from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.diagnosis.commits import awaits_leader
 from raft_dissect.diagnosis.findings import Step
@@ -177,12 +177,11 @@ def _slow_servers(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) ->
 
 def _delays_commits(facts: ClusterFacts, leader: ServerName) -> bool:
     """Whether recent commits waited for the leader alone. A follower's system calls do not prove its responses."""
-    if facts.end is None or facts.link_faults or not (facts.sees_tcp or facts.vantage == leader):
+    if facts.link_faults or not (facts.sees_tcp or facts.vantage == leader):
         return False
     waits = (
         seconds_between(stall.begun, stall.last)
-        for stall in facts.commit_stalls
-        if stall.leader == leader and is_recent(stall.last.time_ns, facts.end.time_ns)
+        for stall in current_commit_stalls(facts)
         if awaits_leader(quorum(facts, stall.last), stall.acknowledged)
     )
     return sum(waits) >= _LONG_STALL_SECONDS

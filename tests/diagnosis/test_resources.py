@@ -3,7 +3,7 @@
 import pytest
 
 from raft_dissect import analyze
-from raft_dissect.commands.referral import began_late
+from raft_dissect.commands.referral import awaits_write, began_late
 from raft_dissect.results.condition import conditions
 from raft_dissect.values.host import Load
 from tests.support.build.heartbeats import beat
@@ -99,6 +99,21 @@ def test_intermittent_trouble_is_named_although_writes_succeed_in_between(name, 
     said = line(name)
     assert said.startswith("unknown: ")
     assert expected in said
+
+
+@pytest.mark.parametrize(("idle_seconds", "continues"), [(3, True), (None, False)])
+def test_a_check_of_lxd_continues_until_it_has_seen_a_write(tmp_path, idle_seconds, continues):
+    facts = host(1, log_idle_seconds=idle_seconds)
+    report = analyze(write_inspected(tmp_path, facts, beat(Script(), 0, 5000, 2, 3).packets(), seconds=5))
+    assert awaits_write(report, conditions(report)) == continues
+
+
+@pytest.mark.parametrize("member", [1, 2])
+def test_a_pause_between_slow_writes_is_no_recovery(member):
+    """An idle LXD whose leader may write 4 KiB/s. Each commit took 2 to 3 s, the last one over 15 s ago."""
+    said = line(f"idle-slow-leader.at{member}")
+    assert said.startswith("unknown: ")
+    assert "check the disk and the load of server node1" in said
 
 
 @pytest.mark.parametrize(("first_ms", "is_late"), [(0, False), (3000, True)])

@@ -10,7 +10,7 @@ from raft_dissect.cluster.leadership.timeouts import DQLITE
 from raft_dissect.cluster.state.hosts import is_sending, voters_of
 from raft_dissect.cluster.state.losses import loss_rate
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
-from raft_dissect.cluster.state.writes import current_slow_stores, is_recent, network_seconds
+from raft_dissect.cluster.state.writes import current_commit_stalls, current_slow_stores, is_recent, network_seconds
 from raft_dissect.cluster.timing import timing
 from raft_dissect.observed.client_activity import EXECUTING, LONG_NS
 from raft_dissect.observed.slow_writes import SLOW_NS
@@ -110,14 +110,14 @@ def _stalls(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> Writ
     longest = _longest_repeated(stalls, least_ns, evidence)
     if longest:
         return WriteDoubt("stalling", longest)
-    commits = (stall for stall in facts.commit_stalls if is_recent(stall.last.time_ns, evidence.end.time_ns))
+    commits = current_commit_stalls(facts)
     longest = max(((stall.last.time_ns - stall.begun.time_ns) / 1e9 for stall in commits), default=0)
     return WriteDoubt("slow", longest) if longest else None
 
 
 def _queues(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
     """Return a doubt if statements keep waiting, although the writes that complete are fast."""
-    if any(is_recent(stall.last.time_ns, evidence.end.time_ns) for stall in facts.commit_stalls):
+    if current_commit_stalls(facts):
         return None
     for clients in (clients for name, clients in evidence.clients if name == leader):
         waits = ((wait.request.place, wait.answered or wait.closed or evidence.end) for wait in clients.all_waits())

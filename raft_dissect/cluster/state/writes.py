@@ -108,7 +108,17 @@ def current_slow_stores(facts: ClusterFacts) -> dict[ServerName, SlowStores]:
     if leader is None or end is None:
         return {}
     runs = (run for run in facts.slow_stores if run.leader == leader.leader and not run.is_over)
-    return {run.follower: run for run in runs if is_recent(run.last.time_ns, end.time_ns)}
+    return {run.follower: run for run in runs if still_stands(run.last.time_ns, end.time_ns)}
+
+
+def current_commit_stalls(facts: ClusterFacts) -> list[CommitStall]:
+    """Return the current leader's recent stalls. While no commit has been faster since, earlier ones count too."""
+    leader, end = facts.current_leader, facts.end
+    stalls = [stall for stall in facts.commit_stalls if leader and stall.leader == leader.leader]
+    if not stalls or end is None:
+        return []
+    counts = is_recent if facts.last_commit and facts.last_commit > stalls[-1].last else still_stands
+    return [stall for stall in stalls if counts(stall.last.time_ns, end.time_ns)]
 
 
 def stalls_commits(facts: ClusterFacts, leader: ServerName, followers: Collection[ServerName], at: Place) -> bool:
@@ -222,15 +232,25 @@ def _slow(
     if slow and stalls_commits(facts, leader, slow, evidence.end):
         is_repeated = any(run.is_repeated for run in slow.values())
         yield WriteDoubt("slow", min(run.mean_seconds for run in slow.values()), is_repeated=is_repeated)
-    for clients in (clients for clients in activities if is_recent(clients.written.last_ns, end_ns)):
+    for clients in (clients for clients in activities if still_stands(clients.written.last_ns, end_ns)):
         latest = [*clients.latencies][-2 * _REPEATED :]
         if max(latest, default=0) < SLOW_NS:
             continue
         least_ns = SLOW_NS + network_seconds(leader, facts, evidence) * 1e9
         slow_ns = [latency for latency in latest if latency >= least_ns]
-        is_repeated = len(slow_ns) >= _REPEATED
+        is_repeated = len(slow_ns) >= _REPEATED or (min(latest[-2:]) >= least_ns and _are_apart(clients.stalls))
         if latest[-1] >= least_ns / (2 if is_repeated else 1):  # a slow disk's latency varies
             yield WriteDoubt("slow", slow_ns[-1] / 1e9, is_repeated=is_repeated)
+
+
+def _are_apart(stalls: Sequence[tuple[int, int]]) -> bool:
+    """Whether the last two slow writes had seconds between them, so that no single stall explains both."""
+    return len(stalls) > 1 and stalls[-1][0] - stalls[-2][1] >= thresholds.FAILING_NS
+
+
+def still_stands(time_ns: int, end_ns: int) -> bool:
+    """Whether a slow write at `time_ns`, after which there was no other, still describes the cluster at `end_ns`."""
+    return end_ns - time_ns <= thresholds.LAST_WRITE_NS
 
 
 def is_recent(time_ns: int, end_ns: int) -> bool:
