@@ -149,6 +149,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         unacknowledging=tuple(map(pseudonym, facts.process.unacknowledging)),
         unaccepted=facts.process.unaccepted,
         is_socket_deleted=facts.process.is_socket_deleted,
+        has_proxy=facts.process.has_proxy,
     )
     return HostFacts(
         members=tuple(map(member, facts.members)),

@@ -31,6 +31,11 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
             f"a connection from {name} to {servers(peers)} keeps retransmitting",
             "check both hosts, their firewalls and the path's MTU",
         )
+    if process.has_proxy:
+        yield Step(
+            f"{name} runs with an HTTPS proxy that does not exempt all members",
+            "if requests between members fail, add their addresses to the daemon's NO_PROXY",
+        )
     limit = process.max_open_files
     if limit is not None and process.open_files >= _NEARLY_ALL * limit and not process.is_out_of_files:
         yield Step(f"{name} uses {process.open_files:,} of {limit:,} file descriptors", "check what holds them")

@@ -25,6 +25,7 @@ from raft_dissect.host.log_files import log_fault
 from raft_dissect.host.lxd_records import with_lxd_records
 from raft_dissect.host.probes import ip_addresses
 from raft_dissect.host.process import DiskWrites, disk_writes, inspect_process, write_latency_ms
+from raft_dissect.host.proxy import has_proxy_for
 from raft_dissect.host.queues import is_socket_deleted, unaccepted_connections, unacknowledging_hosts, usable_sockets
 from raft_dissect.util.addresses import canonical, is_loopback, is_place, split
 from raft_dissect.util.units import SECOND_NS
@@ -141,8 +142,9 @@ def _stored_facts(target: Target) -> HostFacts:
         own = facts.own and (_entry(facts.own, target.members) or facts.own)
         facts = facts._replace(members=target.members, own=own, configuration_index=None)
     if server is not None:
+        api_peers = [member.address for member in facts.members if target.has_api and member != facts.own]
         with suppress(OSError, ValueError, IndexError):  # it has just exited
-            facts = facts._replace(process=_process(server.pid, folder))
+            facts = facts._replace(process=_process(server.pid, folder, api_peers))
     if folder is not None and server is not None and target.has_api and len(facts.members) > 1:
         facts = with_lxd_records(facts, folder)
     if folder is not None and server is None:
@@ -152,7 +154,7 @@ def _stored_facts(target: Target) -> HostFacts:
     return facts
 
 
-def _process(pid: int, folder: str | None) -> ServerProcess:
+def _process(pid: int, folder: str | None, api_peers: Sequence[str]) -> ServerProcess:
     process = inspect_process(pid, folder)
     is_stalled = process.is_paused or process.stalled_on  # that explains waiting connections
     return process._replace(
@@ -161,6 +163,7 @@ def _process(pid: int, folder: str | None) -> ServerProcess:
         unacknowledging=unacknowledging_hosts(pid),
         unaccepted=0 if is_stalled else unaccepted_connections(pid),
         is_socket_deleted=is_socket_deleted(pid),
+        has_proxy=bool(api_peers) and has_proxy_for(pid, filter(is_place, api_peers)),
     )
 
 

@@ -124,6 +124,8 @@ class ServerProcess(NamedTuple):
     """The connections that have been waiting at its UNIX sockets for a second."""
     is_socket_deleted: bool = False
     """Whether the file of the UNIX socket at which it serves its local clients is gone."""
+    has_proxy: bool = False
+    """Whether it is LXD or Incus, and its environment has an HTTPS proxy that applies to another member."""
 
     @property
     def is_out_of_files(self) -> bool:

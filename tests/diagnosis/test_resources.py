@@ -130,3 +130,9 @@ def test_steady_lock_failures_rule_out_healthy():
 def test_a_follower_reports_that_its_encrypted_statements_wait():
     """Another client repeats a query that blocks the leader for more than 2 s."""
     assert "of its statements waited up to 2." in line("slow-queries.at2")
+
+
+def test_a_healthy_line_mentions_a_proxy_between_the_members(tmp_path):
+    said = run("health", write_inspected(tmp_path, host(1, process=RUNNING._replace(has_proxy=True)), LEADING)).out
+    assert said.startswith("healthy")
+    assert "NO_PROXY" in said
