@@ -265,7 +265,8 @@ def _advice(members: Quorum, *, is_ongoing: bool) -> Advice:
     if not is_ongoing and kinds != {"down"}:
         return Advice("check what these servers have in common: a host, a storage system, or a network")
     if not is_ongoing:
-        return Advice("check why several servers were missing at once", SAFE_RESTART)
+        names = sorted((absence.server for absence in members.missing), key=str)
+        return Advice(f"check why {servers(names)} {'were down at once' if names[1:] else 'was down'}", SAFE_RESTART)
     return Advice(f"{bring_back(members)} to restore quorum", _EVEN.get(len(members.voters), ""))
 
 

@@ -70,7 +70,7 @@ def offline_members(facts: ClusterFacts) -> Iterator[Finding]:
         record for record in records if record.offline_seconds and names.get(record.address) not in explained
     ]
     if len(unexplained) == len(records) - 1 > 1:
-        action = "check the leader's log, certificate and clock first, because all other members are marked offline"
+        action = "check the leader's log, certificate and clock first, because it marks all its peers offline"
     elif any(names.get(record.address) != view.server for record in unexplained for view in facts.hosts):
         action = f"run `health` there, and {action}"
     for record in unexplained:

@@ -64,6 +64,8 @@ from tests.support.paths import TEST_DATA
         ("recent-election", "entered term 3 only", "degraded"),
         # At member 2. Member 3 drops ICMPv6.
         ("peer-without-ndp", "server node3 cannot be reached", "server node2 first"),
+        # At member 3, which restarts together with the leader, before it has acknowledged that leader's last entry.
+        ("restart-with-leader", "restarted or disconnected", "disk"),
         # Member 2 leaks connections to the leader.
         ("few-descriptors", "of 536 file descriptors", "degraded"),
         # Member 2 is killed, and member 3 has a wrong id.

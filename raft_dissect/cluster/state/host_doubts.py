@@ -38,7 +38,7 @@ def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
     if facts.current_leader is None:
         return facts
     leader = facts.current_leader.leader
-    own = _of_follower(facts, evidence, facts.hosts[0].server) if len(facts.hosts) == 1 else None
+    own = _of_follower(facts, evidence, leader, facts.hosts[0].server) if len(facts.hosts) == 1 else None
     missed = (_of_host(facts, evidence, view, leader) for view in facts.hosts)
     queues, stalls = _queues(leader, facts, evidence), _stalls(leader, facts, evidence)
     # Slow writes hold their locks for longer, so contention is the least specific sign.
@@ -161,14 +161,16 @@ def _losses(evidence: Evidence) -> WriteDoubt | None:
     return WriteDoubt("loss", (end_ns - min(losses).place.time_ns) / 1e9)
 
 
-def _of_follower(facts: ClusterFacts, evidence: Evidence, name: ServerName | None) -> WriteDoubt | None:
+def _of_follower(
+    facts: ClusterFacts, evidence: Evidence, leader: ServerName, name: ServerName | None
+) -> WriteDoubt | None:
     """Judge a follower by its own writes, because it cannot see whether the others are faster."""
     if name is not None and (run := current_slow_stores(facts).get(name)) is not None:
         is_lagging = any(doubt.server == name and doubt.is_repeated for doubt in filter(None, [facts.write_doubt]))
         return None if is_lagging else WriteDoubt("slow", run.mean_seconds, name, run.is_repeated)
     end_ns = evidence.end.time_ns
     for pair in facts.replication:
-        since_ns = pair.behind_since_ns if pair.follower == name else None
+        since_ns = pair.behind_since_ns if (pair.leader, pair.follower) == (leader, name) else None
         if since_ns is not None and end_ns - since_ns >= LONG_NS and not evidence.drops.within(since_ns, end_ns):
             return WriteDoubt("unanswered", (end_ns - since_ns) / 1e9, name)
     return None
