@@ -37,7 +37,18 @@ _LARGE_ID = 2**32
 KNOWN_VIOLATIONS = json.loads((TEST_DATA / "known_violations.json").read_text())
 """By law and capture: how the diagnosis still breaks it. An entry fails as soon as it is no longer true."""
 _ALWAYS = {
-    "prefix": ("listener-gone.wire", "far-apart", "13217-", "0393-", "15135-", "20415-", "20434-", "24126-", "35730-"),
+    "prefix": (
+        "commits-what-is-lost",
+        "listener-gone.wire",
+        "far-apart",
+        "13217-",
+        "0393-",
+        "15135-",
+        "20415-",
+        "20434-",
+        "24126-",
+        "35730-",
+    ),
     "member list": ("27007-", "35323-"),
     "IPv6": ("11225-", "15100-", "35620-", "s8-reorder10-canon-0.18.1."),
     "drops": (
@@ -54,6 +65,9 @@ _ALWAYS = {
         "9155-",
         "4008-",
         "13154-",
+        "36028-",
+        "36246-",
+        "37694-",
         "new-address-ipv6",
         "virtual-address-slow-timers",
     ),

@@ -128,6 +128,8 @@ class _Periods:
             for absence in self._blinding
         )
         is_blind |= any(found.first <= gap.last and gap.first <= found.last for found in self._misaddressed)
+        if gap.begins and self._evidence is not None:  # the capture may have dropped the observer's own outage
+            is_blind |= bool(self._evidence.drops.within(gap.first.time_ns - thresholds.RETRY_NS, gap.first.time_ns))
         return not is_blind or _others_kept_campaigning(facts, gap, self._evidence)
 
     def _unprobed(self, gap: Leaderless) -> Quorum:

@@ -337,14 +337,23 @@ def _least_ns(outage: Outage, others: Sequence[Outage], evidence: Evidence) -> i
     """
     if _is_mutual(outage, others):
         return thresholds.GONE_NS
-    is_one_stall = outage.failures[0].ended is not None and _is_timeout(outage.failures[0])
-    if len(outage.failures) == 1 and (is_one_stall or _has_other_losses(outage, others, evidence)):
+    if len(outage.failures) == 1 and (
+        _is_one_stall(outage, others, evidence) or _has_other_losses(outage, others, evidence)
+    ):
         return thresholds.LOSSY_STALL_NS
     served = evidence.at_port(outage.receiver, "served", outage.sender)
     selective = evidence.at_port(outage.receiver, "selective", outage.sender)
     first_ns, last_ns = outage.first.time_ns, outage.last.time_ns
     is_passable = served.within(first_ns + thresholds.IN_FLIGHT_NS, last_ns) or selective.within(first_ns, last_ns)
     return thresholds.LOSSY_STALL_NS if is_passable and _kind(outage, evidence) == "blocked" else thresholds.BLOCKED_NS
+
+
+def _is_one_stall(outage: Outage, others: Iterable[Outage], evidence: Evidence) -> bool:
+    """Whether a connection opened late, while others on its link worked, or nothing else failed."""
+    period = outage.first.time_ns, outage.last.time_ns
+    if outage.failures[0].ended is None or not _is_timeout(outage.failures[0]):
+        return False
+    return _is_selective(outage, evidence) or not any(other.overlaps(*period) for other in others if other != outage)
 
 
 def _has_other_losses(outage: Outage, others: Iterable[Outage], evidence: Evidence) -> bool:

@@ -151,8 +151,10 @@ class Observers:
         """Return the observable part of an episode, with the outcomes for both addresses and for the observer."""
         if episode.evidence in ("host", "probe"):
             return episode  # neither depends on the capture, or on a connection that the peer opens
+        by_host = self._by_its_host(episode)  # dropped packets do not change what the host shows
+        episode = by_host or episode
         seen = episode if episode.attempts & _DIRECT else self._without_drops(episode)
-        return seen and (self._by_its_host(seen) or self._with_observer(seen))
+        return seen if by_host or seen is None else self._with_observer(seen)
 
     def may_lose_packets(self, name: ServerName, peers: Collection[ServerName], first: Place, last: Place) -> bool:
         """Whether a server's own packets to some peers went unanswered in a period, or left no trace on the wire."""
@@ -328,7 +330,9 @@ class Observers:
         if "raft unanswered" not in episode.attempts or not self._evidence.sees_tcp:
             outages += [outage for outage in self._failing(observer, peer, period) if not _drew_an_error(outage)]
         for outage in sorted(outages, key=lambda outage: outage.first):
-            if signs.within(first_ns, min(outage.first.time_ns - 1, last_ns)):
+            # The capture may have dropped the first failures.
+            dropped = self._evidence.drops.within(outage.first.time_ns - thresholds.RETRY_NS, outage.first.time_ns)
+            if signs.within(first_ns, min((dropped or outage.first).time_ns - 1, last_ns)):
                 return True
             first_ns = max(first_ns, _all_back_ns(outage, episode))
         return signs.within(first_ns, last_ns) is not None
