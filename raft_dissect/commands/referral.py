@@ -78,12 +78,21 @@ def began_late(report: Report, conditions: tuple[Condition, ...]) -> bool:
 
 
 def awaits_write(report: Report, conditions: tuple[Condition, ...]) -> bool:
-    """Whether a check without a fault has yet to see a write. An idle LXD or Incus cluster commits one every 10 s."""
-    return all(found.state in ("healthy", "unknown") for found in conditions) and any(
-        view.facts.log_idle_seconds is not None and facts.replication and not _has_stored(facts)
-        for facts in report.all_clusters
-        for view in facts.hosts
+    """Whether a check without a fault has yet to see a write, which alone shows that the disks work.
+
+    A follower waits only with LXD or Incus, which commit a write every 10 s even when they are idle.
+    """
+    return any(
+        not (facts.last_write or facts.estimated)
+        if found.state == "healthy"
+        else found.state == "unknown" and _is_lxd_replica(facts) and not _has_stored(facts)
+        for found, facts in zip(conditions, report.all_clusters, strict=False)
+        if facts.hosts
     )
+
+
+def _is_lxd_replica(facts: ClusterFacts) -> bool:
+    return bool(facts.replication) and any(view.facts.log_idle_seconds is not None for view in facts.hosts)
 
 
 def _has_stored(facts: ClusterFacts) -> bool:

@@ -7,7 +7,7 @@ from raft_dissect.commands.referral import awaits_write, began_late
 from raft_dissect.results.condition import conditions
 from raft_dissect.values.host import Load
 from tests.support.build.heartbeats import beat
-from tests.support.build.hosts import LEADING, RUNNING, host, write_inspected
+from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, host, write_inspected
 from tests.support.build.scripts import Script
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
@@ -101,11 +101,19 @@ def test_intermittent_trouble_is_named_although_writes_succeed_in_between(name, 
     assert expected in said
 
 
-@pytest.mark.parametrize(("idle_seconds", "continues"), [(3, True), (None, False)])
-def test_a_check_of_lxd_continues_until_it_has_seen_a_write(tmp_path, idle_seconds, continues):
-    facts = host(1, log_idle_seconds=idle_seconds)
-    report = analyze(write_inspected(tmp_path, facts, beat(Script(), 0, 5000, 2, 3).packets(), seconds=5))
+@pytest.mark.parametrize(
+    ("facts", "packets", "continues"),
+    [(host(1), LEADING, True), (host(2, log_idle_seconds=3), FOLLOWING, True), (host(2), FOLLOWING, False)],
+)
+def test_a_check_without_a_write_continues_at_the_leader_and_with_lxd(tmp_path, facts, packets, continues):
+    report = analyze(write_inspected(tmp_path, facts, packets))
     assert awaits_write(report, conditions(report)) == continues
+
+
+def test_a_check_ends_once_a_write_has_succeeded():
+    report = analyze(TEST_DATA / "services/recent-election.pcapng.xz")
+    assert conditions(report)[0].state == "healthy"
+    assert not awaits_write(report, conditions(report))
 
 
 @pytest.mark.parametrize("member", [1, 2])
