@@ -26,11 +26,7 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     if view.server is None or process is None:
         return
     name = server(view.server)
-    if view.server not in named and (peers := [peer for peer in view.unacknowledging if peer not in named]):
-        yield Step(
-            f"a connection from {name} to {servers(peers)} keeps retransmitting",
-            "check both hosts, their firewalls and the path's MTU",
-        )
+    yield from stuck_connections(view, named)
     if process.has_proxy:
         yield Step(
             f"{name} runs with an HTTPS proxy that does not exempt all members",
@@ -42,6 +38,16 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     is_unseen = [found.leader for found in facts.leaders] == [view.server] and not facts.elections and not named
     if is_unseen and age is not None and age <= _RECENT_TERM_SECONDS and view.facts.term > 1:
         yield Step(f"{name} entered term {view.facts.term} only {duration(max(age, 1))} ago", "")
+
+
+def stuck_connections(view: HostView, named: Collection[ServerName]) -> Iterator[Step]:
+    """Yield a hint if the kernel keeps retransmitting to peers, unless either end is in `named`."""
+    peers = [peer for peer in view.unacknowledging if peer not in named]
+    if view.server is not None and view.server not in named and peers:
+        yield Step(
+            f"a connection from {server(view.server)} to {servers(peers)} keeps retransmitting",
+            "check these hosts, their firewalls and the path's MTU",
+        )
 
 
 def _failing_joins(view: HostView) -> Iterator[Step]:

@@ -292,6 +292,12 @@ def _about_absence(facts: ClusterFacts, absence: Absence, findings: Sequence[Fin
     for finding in findings:
         if finding.kind == "address_conflict" and absence.server in finding.servers:
             return Step(finding.summary, finding.action)
+    remedies = (_remedy(facts, finding) for finding in findings if absence.server in finding.servers[:1])
+    return _about(absence.server, next(filter(None, remedies), _for_absence(facts, absence)))
+
+
+def _for_absence(facts: ClusterFacts, absence: Absence) -> Step:
+    """Return what to say about a missing server if no finding has a remedy."""
     is_conflict = absence.kind == "hung" and rejection_before(facts, absence) is not None
     default = Step("is hung after it rejected entries", "check its log") if is_conflict else _ABSENCES[absence.kind]
     if absence.kind == "down" and any(view.server == absence.server for view in facts.hosts):
@@ -310,8 +316,9 @@ def _about_absence(facts: ClusterFacts, absence: Absence, findings: Sequence[Fin
         host = facts.new_host(absence.server)
         action = f"check whether it has moved to {host}" if host else "check which host has that address"
         default = Step("does not respond at its address", action)
-    remedies = (_remedy(facts, finding) for finding in findings if absence.server in finding.servers[:1])
-    return _about(absence.server, next(filter(None, remedies), default))
+    elif absence.kind == "unresponsive" and any(absence.server in view.unacknowledging for view in facts.hosts):
+        default = default._replace(action="check its host, the firewalls and the MTU, because TCP keeps retransmitting")
+    return default
 
 
 def _unreached_by(facts: ClusterFacts, name: ServerName) -> list[ServerName]:

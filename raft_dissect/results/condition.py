@@ -18,6 +18,7 @@ from raft_dissect.cluster.state.writes import current_slow_stores
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.doubts import first_doubt, unexplained_delay
 from raft_dissect.diagnosis.findings import Step
+from raft_dissect.diagnosis.hints import stuck_connections
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
 from raft_dissect.diagnosis.load import burdens
 from raft_dissect.diagnosis.next_step import (
@@ -215,7 +216,8 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     if found.state == "no_leader":
         gap = next((gap for gap in facts.leaderless if gap.ended_by == "capture_end"), None)
         since = facts.leader_unknown[-1].first if gap is None else None if gap.begins else gap.first
-        return known._replace(since=since, next_step=step or "wait for the next election")
+        stuck = tuple(hint.text for view in facts.hosts for hint in stuck_connections(view, facts.still_missing))
+        return known._replace(since=since, next_step=step or "wait for the next election", remarks=stuck)
     if found.leader is None and any(_is_broken_voter(facts, view, findings) for view in facts.hosts):
         statement = "a majority of the voters responds, but no leader is visible from this member"
         return known._replace(state="degraded", statement=statement, next_step=step)

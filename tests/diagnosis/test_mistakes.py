@@ -66,6 +66,14 @@ from tests.support.paths import TEST_DATA
         ("peer-without-ndp", "server node3 cannot be reached", "server node2 first"),
         # At member 3, which restarts together with the leader, before it has acknowledged that leader's last entry.
         ("restart-with-leader", "restarted or disconnected", "disk"),
+        # At the former leader. Both other members drop packets of 1,300 bytes or more.
+        ("mtu-without-leader", "the path's MTU", "healthy"),
+        # At the leader of an idle LXD. Member 2 drops such packets, and TCP's backoff outlasts the check.
+        ("mtu-in-backoff", "node2 is unresponsive: check its host, the firewalls and the MTU", "its process"),
+        # At member 2, which is stopped for 2.5 s every 7.5 s.
+        ("paused-follower", "the process of server node2 was paused", "heartbeats"),
+        # The only voter may write 4 KiB/s, and the check ends during one of its writes.
+        ("slow-sole-voter", "check the disk and the load of server 10.77.0.1", "healthy"),
         # Member 2 leaks connections to the leader.
         ("few-descriptors", "of 536 file descriptors", "degraded"),
         # Member 2 is killed, and member 3 has a wrong id.

@@ -280,7 +280,7 @@ class WriteDoubt(NamedTuple):
     server: ServerName | None = None
     """The server that the doubt is about, unless that is the leader."""
     is_repeated: bool = False
-    """With `slow` and `behind`: whether it rests on more than a single stall."""
+    """Whether the writes were slow, or the follower was behind, in more than a single stall."""
 
 
 class Written(NamedTuple):

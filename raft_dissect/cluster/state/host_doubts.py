@@ -139,6 +139,8 @@ def _pauses(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> Writ
 
     A starved leader looks like one with slow timers, but LXD and Incus are assumed to use the default ones.
     """
+    if any(view.was_paused for view in facts.hosts):
+        return None  # a paused follower reads its heartbeats late
     is_lxd = any(view.facts.log_idle_seconds is not None for view in facts.hosts)
     if facts.current_leader is None or not (is_lxd or facts.election_timeout_bounds[1]):
         return None

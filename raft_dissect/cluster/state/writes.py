@@ -191,8 +191,10 @@ def _doubts(facts: ClusterFacts, evidence: Evidence) -> Iterator[WriteDoubt]:
         return
     leader, end_ns = facts.current_leader.leader, evidence.end.time_ns
     activities = [clients for name, clients in evidence.clients if name == leader]
+    slow = list(_slow(leader, activities, facts, evidence))
+    is_repeated = any(doubt.is_repeated for doubt in slow)  # while one slow write lasts, others wait or fail
     for clients in activities:
-        yield from _failing(clients, facts, end_ns)
+        yield from (doubt._replace(is_repeated=is_repeated) for doubt in _failing(clients, facts, end_ns))
     waits = {pair.follower: pair.behind_since_ns for pair in facts.replication if pair.leader == leader}
     waiting = {name: since_ns for name, since_ns in waits.items() if since_ns is not None}
     asked = [min(waiting.values())] if waiting and stalls_commits(facts, leader, waiting, evidence.end) else []
@@ -200,8 +202,8 @@ def _doubts(facts: ClusterFacts, evidence: Evidence) -> Iterator[WriteDoubt]:
     asked += [stall.begun.time_ns for stall in facts.commit_stalls if stall.ended is None]
     for since_ns in sorted((*asked, *_unanswered_in_tls(leader, evidence))):
         if end_ns - since_ns >= LONG_NS and not evidence.drops.within(since_ns, end_ns):
-            yield WriteDoubt("unanswered", (end_ns - since_ns) / 1e9)
-    yield from _slow(leader, activities, facts, evidence)
+            yield WriteDoubt("unanswered", (end_ns - since_ns) / 1e9, is_repeated=is_repeated)
+    yield from slow
     if (distant := _distant(leader, evidence)) and stalls_commits(facts, leader, distant, evidence.end):
         yield WriteDoubt("distant", min(distant.values()))
     yield from (WriteDoubt("contended", 0.0) for clients in activities if _is_contended(clients, end_ns))
