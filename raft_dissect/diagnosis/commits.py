@@ -31,7 +31,7 @@ def stalled_commits(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding
         if awaits_leader(members, acknowledged):
             detail = "enough followers acknowledged it" if acknowledged else "it is the only voter"
             yield _finding(stall, detail, [stall.leader])
-        elif len(followers) + 1 >= members.needed:
+        elif not members.may_need(len(members.voters) - 1 - len(followers)):
             yield _finding(stall, f"{servers(awaited)} did not acknowledge it" if awaited else "", awaited)
 
 

@@ -11,11 +11,11 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.state.backlogs import worked_off_backlog
+from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.writes import is_queueing, stalls_commits
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import seconds_between, server, servers
 from raft_dissect.util.percentiles import Spread, median
-from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
@@ -280,16 +280,16 @@ def _was_interrupted(facts: ClusterFacts, pair: ReplicationFact) -> bool:
 def _awaited(facts: ClusterFacts, pairs: Sequence[ReplicationFact], followers: Sequence[_Follower]) -> list[_Follower]:
     """Return the follower that completes the quorum, and all slower voters.
 
-    All followers count as voters if the capture has no configuration.
+    With unknown roles, any two followers may be the voters. The slowest two count if commits take as long as they do.
     """
-    configuration = facts.configuration
-    if configuration is None:
-        voting, needed = list(followers), (len(pairs) + 1) // 2
-    else:
-        voters = {member.id for member in configuration.servers if member.role_name == "voter"}
-        voting = [follower for follower in followers if follower.name in voters]
-        needed = majority(len(voters)) - (pairs[0].leader in voters)
-    return sorted(voting, key=lambda follower: follower.seconds)[needed - 1 :] if needed > 0 else []
+    members, ranked = quorum(facts, max(pair.last for pair in pairs)), sorted(followers, key=attrgetter("seconds"))
+    if members.is_known:
+        needed = members.needed - (pairs[0].leader in members.voters)
+        return [follower for follower in ranked if follower.name in members.voters][needed - 1 :] if needed else []
+    awaited = ranked[(len(pairs) - 1) // 2 :]
+    commits = awaited[-2].pair.commit_at_least_seconds if awaited[1:] else None
+    is_explained = commits is not None and commits.p50 >= awaited[-2].seconds / 2
+    return awaited[-2:] if is_explained and awaited[-2].seconds >= _SLOW_TIMES * awaited[0].seconds else awaited
 
 
 def _bottleneck(awaited: Sequence[_Follower], followers: Sequence[_Follower], measured: float | None) -> Finding | None:

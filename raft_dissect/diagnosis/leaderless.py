@@ -238,7 +238,7 @@ def _no_quorum(facts: ClusterFacts, interval: Leaderless, _: Leadership | None) 
         return None
     if is_ongoing:  # if enough voters have returned, the election is merely outstanding
         now = quorum(facts, interval.last)
-        is_ongoing = bool(now.lacking if now.all_vote else len(now.missing) > 1)
+        is_ongoing = now.may_need(len(now.missing))
     moments = [interval.last] if is_ongoing else moments
     members = min(
         (quorum(facts, max(moment, interval.first)) for moment in moments), key=lambda found: found.surplus_voters

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raft_dissect.api import analyze
-from raft_dissect.cluster.facts import Absence, Lag
+from raft_dissect.cluster.facts import Absence, Lag, Roster
 from raft_dissect.diagnosis import Finding, diagnose
 from raft_dissect.diagnosis.latency import slow_writes
 from raft_dissect.util.percentiles import Spread
@@ -238,3 +238,16 @@ def test_a_slow_statement_during_packet_loss_is_an_effect_of_the_loss() -> None:
     (cause,) = [finding for finding in causes if finding["severity"] != "note"]
     assert cause["kind"] == "retransmissions"
     assert "long_wait" in [effect["kind"] for effect in cause["effects"]]
+
+
+@pytest.mark.parametrize("rosters", [(), (Roster(None, (1, 2, 3), (4, 5, 6)),)], ids=["unknown roles", "member list"])
+@pytest.mark.parametrize(("voter_seconds", "kind"), [(0.4, "slow_disks"), (0.002, "slow_leader_disk")])
+def test_fast_stand_bys_do_not_make_the_leader_the_bottleneck(rosters, voter_seconds, kind):
+    """Commits take 400 ms. Servers 2 and 3 vote, and the three stand-bys persist an entry in 2 ms."""
+    slow = REPLICATION._replace(commit_at_least_seconds=same(0.4), commit_at_most_seconds=same(0.4))
+    pairs = tuple(
+        slow._replace(follower=name, store_seconds=same(seconds), ack_seconds=same(seconds))
+        for name, seconds in enumerate([voter_seconds] * 2 + [0.002] * 3, 2)
+    )
+    facts = NOTHING._replace(replication=pairs, paths=WIRE, rosters=rosters, end=at(24))
+    assert [finding.kind for finding in slow_writes(facts)] == [kind]

@@ -77,6 +77,10 @@ class Quorum(NamedTuple):
         )
         return max(self.surplus_voters - len(self.behind), 0) if is_known else None
 
+    def may_need(self, count: int) -> bool:
+        """Whether the quorum may be lost without so many of `voters`. With unknown roles, any two may be enough."""
+        return count > (max(len(self.voters) - self.needed, 0) if self.all_vote else 1)
+
     def __repr__(self) -> str:
         return brief(self, "voters", "is_known", **counts(self, "missing", "behind"))
 
@@ -108,7 +112,7 @@ def shortages(facts: ClusterFacts) -> Iterator[Shortage]:
         if current is None and len(active) <= min(len(members.voters) - members.needed, 1):
             continue  # too few to be a shortage, whichever servers they are
         members = members._replace(missing=tuple({a.server: a for a in active if a.server in members.voters}.values()))
-        is_short = members.lacking if members.all_vote else len(members.missing) > 1
+        is_short = members.may_need(len(members.missing))
         if is_short and current is None:
             current = Shortage(place, None, members)
         elif not is_short and current is not None:
