@@ -269,9 +269,10 @@ def test_writers_that_queue_behind_an_idle_transaction_are_reported() -> None:
 
 @pytest.mark.parametrize("is_visible", [True, False])
 def test_contention_while_other_writes_succeed_is_no_warning(is_visible: bool) -> None:
+    """Half of the attempts fail, which does rule out `healthy`."""
     writer = Client(A).repeat(every_second(1500) if is_visible else (), INSERT)
     findings, health = diagnosed(heartbeats(END, entries=every_second(1500)), writer, refused())
-    assert (findings, health.state, health.writes_succeed) == ([], "healthy", True)
+    assert (findings, health.state, health.writes_succeed) == ([], "unknown", True)
 
 
 @pytest.mark.parametrize(

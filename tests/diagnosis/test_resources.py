@@ -135,6 +135,11 @@ def test_steady_lock_failures_rule_out_healthy():
     assert line("short-transactions").startswith("unknown: server 10.77.0.1 is leader, but at least a third")
 
 
+def test_lock_failures_still_count_between_the_attempts_of_periodic_writers():
+    """Two voters are limited to 8 IOPS. Leases are renewed every 2.4 s, and 10 of the leader's 13 renewals failed."""
+    assert line("periodic-writers").startswith("unknown: server 10.77.0.1 is leader, but at least a third")
+
+
 def test_a_follower_reports_that_its_encrypted_statements_wait():
     """Another client repeats a query that blocks the leader for more than 2 s."""
     assert "of its statements waited up to 2." in line("slow-queries.at2")

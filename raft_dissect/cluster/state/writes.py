@@ -216,7 +216,8 @@ def _is_contended(clients: ServerActivity, end_ns: int) -> bool:
     """Whether a third of the writes have failed on the lock, and still do, although it keeps changing hands."""
     times, _, last = clients.locked
     brief = times - sum(run.times for run in clients.runs if run.fault == "locked")
-    return last is not None and end_ns - last.time_ns < LONG_NS and brief >= max(_CONTENDED, clients.writes / 2)
+    is_current = last is not None and end_ns - last.time_ns < thresholds.FAILING_NS
+    return is_current and brief >= max(_CONTENDED, clients.writes / 2)
 
 
 def _recent_drops(evidence: Evidence) -> Iterator[WriteDoubt]:
