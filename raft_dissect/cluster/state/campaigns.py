@@ -80,7 +80,9 @@ def _reached_again(name: ServerName, leader: Leadership, rounds: Sequence[Place]
     if len(rounds) < 2 or leader.leader != evidence.vantage:
         return None
     sent = evidence.raft_from(leader.leader, name).first_from(rounds[0].time_ns)
-    if sent is None or not thresholds.TOGETHER_NS < sent.time_ns - rounds[-1].time_ns <= evidence.timing.campaign_ns:
+    if sent is None or sent.time_ns - rounds[1].time_ns <= thresholds.TOGETHER_NS:
+        return None  # after a restart, only the second round gets a response
+    if not 0 < sent.time_ns - rounds[-1].time_ns <= evidence.timing.campaign_ns:
         return None
     return sent if evidence.raft_from(name, leader.leader).first_from(sent.time_ns) else None
 
