@@ -30,7 +30,8 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     if process.has_proxy:
         yield Step(
             f"{name} runs with an HTTPS proxy that does not exempt all members",
-            "if requests between members fail, add their addresses to the daemon's NO_PROXY",
+            "if requests between members fail, add their addresses to the daemon's NO_PROXY, "
+            "and restart it while the other voters form a quorum",
         )
     limit = process.max_open_files
     if limit is not None and process.open_files >= _NEARLY_ALL * limit and not process.is_out_of_files:
