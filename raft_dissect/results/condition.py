@@ -42,7 +42,7 @@ from raft_dissect.util.units import counted, duration
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknownCause, ServerName
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, Leadership, LeaderUnknownCause, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.state.health import Health, HealthState
     from raft_dissect.cluster.state.quorum import Quorum
@@ -236,13 +236,24 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     if found.state == "unknown" and found.members.lacking:
         reason = _why_followers_are_unknown(facts, found.leader.leader, found.members)
         return known._replace(reason=reason, next_step=step)
-    was_elected = any(election.candidate == leader and election.term == term for election in facts.elections)
-    since = found.leader.first if was_elected or found.leader != facts.leaders[0] else None
+    since = _leader_since(facts, found.leader)
     faults = tuple(step.fault for step in steps if step.fault)
     known = known._replace(
         remarks=(*known.remarks, *_asides(facts, findings, has_fault=bool(steps)), *_unheard(facts, found, findings))
     )
     return known._replace(state="degraded" if steps else "healthy", since=since, next_step=step, faults=faults)
+
+
+def _leader_since(facts: ClusterFacts, current: Leadership) -> Place | None:
+    """Return None if the server may have led before the capture. Inside TLS, a mere pause looks like a new term."""
+    if any((election.candidate, election.term) == (current.leader, current.term) for election in facts.elections):
+        return current.first
+    for earlier in reversed(facts.leaders[: facts.leaders.index(current)]):
+        is_same = (earlier.leader, earlier.term) == (current.leader, current.term)
+        if not is_same or any(gap.last == current.first for gap in facts.leaderless):
+            return current.first
+        current = earlier
+    return None
 
 
 def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool) -> list[str]:

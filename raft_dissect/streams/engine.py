@@ -581,6 +581,9 @@ class Engine:
                 continue
             direction.waiting = False
             is_midway = direction.reassembly.next == UNKNOWN
+            around = direction.reassembly.uncaptured(direction.acknowledged)
+            if around is not None and not self._has_process:
+                self._observer.uncaptured(direction, *around)
             direction.reassembly.give_up(direction.acknowledged)
             if is_midway:
                 self._transport.sees_acknowledgements |= self._fast.sees_acknowledgements

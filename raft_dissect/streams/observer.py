@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.observed.activity import PAUSE_NS
+from raft_dissect.observed.life_signs import LifeSigns
 from raft_dissect.observed.observations import End, Loss, Observations, ObservedConnection
 from raft_dissect.streams.directions import UNKNOWN
 from raft_dissect.streams.segments import ACK, FIN, RST, SYN
@@ -25,6 +27,8 @@ _TLS_PROOF = 8
 """Consecutive record headers that prove a stream to be TLS, even if no segment holds a whole record."""
 _SYN_TIMEOUT_NS = 900_000_000
 """Linux retransmits a SYN after one second, so an earlier repetition is a capture duplicate."""
+_RECONNECT_NS = 3_000_000_000
+"""A server that is refused tries again every second, and the capture may miss the next attempt too."""
 
 
 class Observer:
@@ -32,6 +36,7 @@ class Observer:
 
     def __init__(self) -> None:
         self.observations = Observations()
+        self._searched_ns = 0
 
     def segment(self, direction: Direction, segment: Segment, place: Place) -> None:
         """Process the flags and options of a segment."""
@@ -99,6 +104,30 @@ class Observer:
             self._route(observed).lost(Loss(place, direction.activity is observed.sent, since))
             direction.segments_at_loss = segments
             self.observations.changes += 1
+
+    def uncaptured(self, direction: Direction, before: Place, after: Place) -> None:
+        """Record acknowledged bytes that are missing between two packets.
+
+        A pcap file has no drop counts, so this alone tells a pause of the capture from a pause of all hosts.
+        """
+        if after.time_ns - max(before.time_ns, self._searched_ns) <= PAUSE_NS:
+            return
+        self._searched_ns = after.time_ns  # the search reads every host, and one pause leaves a hole in every stream
+        packets = LifeSigns([host.timeline() for host in self.observations.hosts.values()], after.time_ns)
+        gaps = packets.gaps(before.time_ns, after.time_ns)
+        pauses = [(until.time_ns - since.time_ns, until.time_ns) for since, until in gaps if since and until]
+        length_ns, until_ns = max(pauses, default=(0, 0))
+        is_bridged = direction.activity.timeline().end_of(until_ns - length_ns) >= until_ns  # see `confirm_pause`
+        if length_ns > PAUSE_NS and is_bridged:
+            self.observations.dropped(until_ns - length_ns, until_ns)
+            self.observations.changes += 1
+
+    def is_amid_refusals(self, direction: Direction, place: Place) -> bool:
+        """Whether the attempts just before and after a SYN were refused."""
+        observed, time_ns = direction.stream.observed, place.time_ns
+        timelines = [] if observed is None else self._route(observed).timelines("refused")
+        refused = LifeSigns(timelines, time_ns + _RECONNECT_NS)
+        return bool(refused.within(time_ns - _RECONNECT_NS, time_ns) and refused.first_from(time_ns))
 
     def over(self, direction: Direction) -> None:
         """Record that a connection has ended, or that the engine has evicted it."""

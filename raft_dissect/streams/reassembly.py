@@ -282,6 +282,12 @@ class Reassembly(ReassemblyState):
         if not self._take_damaged() and self._pending:
             self._skip_to(self._pending[0].position, self._pending[0].place)
 
+    def uncaptured(self, acknowledged: int) -> tuple[Place, Place] | None:
+        """Return the packets around the first hole if the receiver got its bytes, and only the capture lacks them."""
+        if not self._pending or self._before is None or self.next == _UNKNOWN or self.next >= acknowledged:
+            return None
+        return self._before, self._pending[0].place
+
     def give_up(self, acknowledged: int) -> None:
         """Stop waiting for a start that was not captured, and skip all holes up to an acknowledged position."""
         if self.next == _UNKNOWN:

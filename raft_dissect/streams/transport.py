@@ -272,6 +272,8 @@ class Transport:
         if connection.given_up:
             return
         connection.given_up = True
+        if connection.attempts == 1 and self._observer.is_amid_refusals(client, connection.asked):
+            return  # the client did not retransmit, so it got an RST that the capture lacks
         event = TransportEvent(
             client.stream,
             "unanswered",

@@ -143,7 +143,7 @@ def _fact(
         min(Place(part.first_ns, part.first_frame, part.first_file) for part in parts),
         max(Place(part.last_ns, part.last_frame, part.last_file) for part in parts),
         behind,
-        behind and max(latest.log.first_sent_ns(latest.match + 1), latest.first_ns),
+        behind and max(latest.log.first_sent_ns(latest.match + 1) or latest.log.known_since_ns, latest.first_ns),
     )
 
 

@@ -47,7 +47,8 @@ class Silences:
             silence.progress.is_silent = False
             silence.ended = message.place
             self._ongoing.remove(silence)
-            self._ended.append(silence)
+            if message.place.time_ns >= silence.place.time_ns:  # an older one only waited behind a gap in the capture
+                self._ended.append(silence)
 
     def forget(self, before_ns: int) -> None:
         self._ended = [

@@ -328,7 +328,7 @@ def _merged(found: Iterable[Absence]) -> list[Absence]:
         if last is None or absence.begun.time_ns > _until_ns(last) + thresholds.TOGETHER_NS:
             merged.append(absence)
             continue
-        ended = None if None in (last.ended, absence.ended) else max(filter(None, (last.ended, absence.ended)))
+        ended = _later_end(last.ended, absence.ended)
         reached = max(filter(None, (last.reached, absence.reached)), default=None)
         # What one episode rules out, or proves about the link, holds for the whole absence.
         if (
@@ -341,8 +341,14 @@ def _merged(found: Iterable[Absence]) -> list[Absence]:
             last = last._replace(kind=absence.kind, causes=absence.causes)
         elif last.is_vague and (last.evidence, absence.evidence) == ("silence", "campaign"):
             last = last._replace(evidence=absence.evidence, causes=absence.causes)
-        merged[-1] = last._replace(ended=ended, reached=reached)
+        shown = _later_end(last.unwatched or last.ended, absence.unwatched or absence.ended)
+        merged[-1] = last._replace(ended=ended, reached=reached, unwatched=None if shown == ended else shown)
     return merged
+
+
+def _later_end(first: Place | None, second: Place | None) -> Place | None:
+    """None stands for a period that has not ended."""
+    return first and second and max(first, second)
 
 
 def _narrows(later: Absence, earlier: Absence) -> bool:

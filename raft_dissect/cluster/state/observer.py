@@ -22,7 +22,7 @@ from raft_dissect.values import Place
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, Rebinding, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, Rebinding, ServerName, Silence
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.causes import Episode
     from raft_dissect.cluster.state.links import Outage
@@ -87,6 +87,8 @@ def observable_attempts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts
     """Return the facts without the attempts that never left the host, or whose responses the capture may lack."""
     if local := {name for view in facts.hosts for name in view.attempts.rejected_locally}:
         facts = facts._replace(unreached=tuple(lost for lost in facts.unreached if lost.receiver not in local))
+    if facts.silences and not facts.estimated:
+        facts = facts._replace(silences=tuple(s for s in facts.silences if not _awaits_reassembly(s, facts, evidence)))
     tried = {silence.follower for silence in facts.silences} | {failure.receiver for failure in facts.unreached}
     if hidden := {name for name in tried if _bypasses_capture(name, 0, evidence)}:
         facts = facts._replace(
@@ -96,6 +98,15 @@ def observable_attempts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts
             ),
         )
     return _without_dropped(facts, evidence) if evidence.has_drops else facts
+
+
+def _awaits_reassembly(silence: Silence, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether a follower is still sending, but its messages wait behind a segment that the capture lacks."""
+    if silence.ended is not None:
+        return False
+    decoded_ns = (facts.last_seen(silence.follower) or silence.place).time_ns
+    since_ns = max(decoded_ns + thresholds.TOGETHER_NS, evidence.end.time_ns - evidence.timing.pause_ns)
+    return evidence.raft_from(silence.follower, silence.leader).first_from(since_ns) is not None
 
 
 def _bypasses_capture(name: ServerName, since_ns: int, evidence: Evidence) -> bool:
@@ -171,10 +182,10 @@ class Observers:
     def _without_drops(self, episode: Episode) -> Episode | None:
         if not self._evidence.has_drops:
             return episode
-        if episode.ended is None:
+        if episode.ended is None and episode.unwatched is None:
             # The response to the last attempt may have been dropped, after which nobody need try the server again.
-            episode = episode._replace(ended=self._evidence.drops.first_from(self._last_attempt_ns(episode)))
-        period = episode.begun, episode.ended or self._evidence.end
+            episode = episode._replace(unwatched=self._evidence.drops.first_from(self._last_attempt_ns(episode)))
+        period = episode.begun, episode.ended or episode.unwatched or self._evidence.end
         seen = observable(*period, self._evidence)
         if seen is None or seen == period:
             return seen and episode
@@ -183,7 +194,7 @@ class Observers:
             attempts=episode.attempts - _FROM_ACTIVITY if episode.evidence == "silence" else episode.attempts,
             place=max(episode.place, first),
             begun=first,
-            ended=episode.ended and last,
+            unwatched=episode.unwatched or (last if episode.ended and last < episode.ended else None),
         )
 
     def _last_attempt_ns(self, episode: Episode) -> int:
