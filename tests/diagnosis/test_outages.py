@@ -83,17 +83,17 @@ def test_refusals_by_most_listed_voters_mean_no_leader_without_any_raft_traffic(
     assert json.loads(run("health", "--json", "--members", members, file).out)["state"] == state
 
 
-@pytest.mark.parametrize(("pause", "kinds"), [(1000, []), (5000, ["leader_silent"])])
+@pytest.mark.parametrize(("pause", "kinds"), [(1000, []), (5000, ["leader_silent"]), (15_000, ["peers_down"])])
 def test_a_follower_reports_a_pause_in_the_heartbeats(tmp_path, pause, kinds):
     script = Script()
-    for time in (*range(0, 6000, 500), *range(5500 + pause, 18_000, 500)):
+    for time in (*range(0, 6000, 500), *range(5500 + pause, 28_000, 500)):
         script.at(time).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
     members = member_list(tmp_path / "cluster.yaml", voters=(1, 2, 3))
     file = written(tmp_path / "pause.pcap", script, is_encrypted=True)
     assert [kind for kind, _ in alarms("--members", members, file)] == kinds
 
 
-def taken_over(path, *, interval, pause, until, attempts=()):
+def taken_over(path, *, interval, pause, until, attempts=(), is_encrypted=False):
     """Write a capture at server 2, whose leader is server 1 for 6 s, and server 3 after a pause."""
     script = Script()
     for time in range(0, 6001, interval):
@@ -102,7 +102,20 @@ def taken_over(path, *, interval, pause, until, attempts=()):
         script.at(6100).kill(1)
     for time in range(6000 + pause, until, interval):
         script.at(time).append(3, 2, 3, (1, 1)).result(2, 3, 3, 1)
-    return written(path, script, *attempts)
+    return written(path, script, *attempts, is_encrypted=is_encrypted)
+
+
+@pytest.mark.parametrize(("until", "is_blamed"), [(36_000, False), (60_000, True)])
+def test_after_a_silence_of_all_hosts_each_peer_gets_time_to_reconnect(tmp_path, until, is_blamed):
+    """Server 2 has no route for 20 s. TCP's backoff can delay a peer for as long again."""
+    file = taken_over(tmp_path / "unrouted.pcap", interval=500, pause=20_000, until=until, is_encrypted=True)
+    kinds = {kind for kind, _ in alarms(file)}
+    assert kinds == {"server_unresponsive" if is_blamed else "peers_down"}
+
+
+def test_a_leader_whose_route_has_returned_does_not_blame_its_last_follower(tmp_path):
+    script = beat(beat(Script(), 0, 6000, 2, 3), 24_000, 33_000, 3)
+    assert {kind for kind, _ in alarms(written(tmp_path / "leader.pcap", script, is_encrypted=True))} == {"peers_down"}
 
 
 @pytest.mark.parametrize(("pause", "kinds"), [(200, []), (2000, ["leader_silent"])])

@@ -12,6 +12,7 @@ from raft_dissect.cluster.leadership.timeouts import DQLITE, from_heartbeat
 from raft_dissect.cluster.network.evidence import Evidence, RaftLink, topology
 from raft_dissect.cluster.servers.directory import Directory
 from raft_dissect.cluster.state.conclusions import concluded
+from raft_dissect.cluster.state.observer import reconnected_ns
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import with_estimated_writes
 from raft_dissect.cluster.timing import SLOWEST, Timing, timing
@@ -194,7 +195,9 @@ class EncryptedAnalysis:
         if gap.begins or gap.ended_by == "capture_end":
             return False
         if gap.ended_by == "elected":
-            return not _may_be_handover(gap, leaderships, evidence)
+            is_long = gap.last.time_ns - gap.first.time_ns > self._timing.election_ns
+            was_isolated = is_long and reconnected_ns(gap.first, evidence)
+            return not was_isolated and not _may_be_handover(gap, leaderships, evidence)
         leader = next(found.leader for found in leaderships if found.first == gap.last)
         inside = gap.first.time_ns + self._timing.pause_ns, gap.last.time_ns - thresholds.IN_FLIGHT_NS
         followers = sum(link.sender == leader for link in self._links)

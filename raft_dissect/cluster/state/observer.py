@@ -285,6 +285,9 @@ class Observers:
     def _is_reached(self, observer: ServerName, episode: Episode, tested: _Period) -> bool:
         """Whether a member could send to the observer's port during an episode."""
         evidence, name = self._evidence, episode.server
+        last_sent = evidence.raft_from(name).last_until(episode.begun.time_ns) or episode.begun
+        if "raft unanswered" in episode.attempts and tested[1] < reconnected_ns(last_sent, evidence):
+            return False
         is_delivered = "link answered" in episode.attempts or (
             name == evidence.vantage and "host answered" in episode.attempts
         )
@@ -345,16 +348,16 @@ class Observers:
             dropped = self._evidence.drops.within(outage.first.time_ns - thresholds.RETRY_NS, outage.first.time_ns)
             if signs.within(first_ns, min((dropped or outage.first).time_ns - 1, last_ns)):
                 return True
-            first_ns = max(first_ns, _all_back_ns(outage, episode))
+            first_ns = max(first_ns, _all_back_ns(min(outage.first, episode.begun), outage.ended))
         return signs.within(first_ns, last_ns) is not None
 
     def _is_erratic(self, observer: ServerName, peer: ServerName, signs: LifeSigns, tested: _Period) -> bool:
         """Whether a peer was heard only briefly, and attempts to reach it failed too.
 
-        System calls do not show a contested address, which lets each peer through for a moment now and then.
+        System calls do not show a contested address, which lets a peer through until its neighbour entry changes.
         """
         first_ns, last_ns = tested
-        if signs.sustained_from(first_ns, thresholds.RETRY_NS):
+        if signs.sustained_from(first_ns, thresholds.NEIGHBOUR_NS):
             return False
         if self._failing(observer, peer, (first_ns - thresholds.NEIGHBOUR_NS, first_ns)):
             return True
@@ -387,12 +390,23 @@ class Observers:
         ]
 
 
-def _all_back_ns(outage: Outage, episode: Episode) -> int:
+def reconnected_ns(begun: Place, evidence: Evidence) -> int:
+    """Return when all peers would be back, if every host fell silent for long at `begun`; otherwise 0.
+
+    An observer without a route sends nothing, so that its outage leaves no failed attempt.
+    """
+    gap = evidence.packets_of_others(()).gap_at(begun.time_ns + evidence.timing.pause_ns)
+    if gap is None or gap.until is None or gap.until.time_ns - begun.time_ns < evidence.timing.campaign_ns:
+        return 0
+    return _all_back_ns(begun, gap.until) if evidence.sees_tcp else 0
+
+
+def _all_back_ns(first: Place, ended: Place | None) -> int:
     """Return when all peers would be back, had an outage been the observer's. Backoff lasts as long as the fault."""
-    if outage.ended is None:
+    if ended is None:
         return NEVER_NS
-    backoff_ns = min(outage.ended.time_ns - min(outage.first, episode.begun).time_ns, thresholds.NEIGHBOUR_NS)
-    return outage.ended.time_ns + max(backoff_ns, thresholds.RETRY_NS)
+    backoff_ns = min(ended.time_ns - first.time_ns, thresholds.NEIGHBOUR_NS)
+    return ended.time_ns + max(backoff_ns, thresholds.RETRY_NS)
 
 
 def _drew_an_error(outage: Outage) -> bool:

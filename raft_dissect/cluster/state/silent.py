@@ -8,6 +8,7 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.campaigns import campaigning, is_spare, until_reached
 from raft_dissect.cluster.state.causes import Episode, attempts
 from raft_dissect.cluster.state.delivery import Delivery
+from raft_dissect.cluster.state.observer import reconnected_ns
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.timing import SLOWEST, timing
 from raft_dissect.observed.life_signs import SilentPeriod
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
     from raft_dissect.observed.life_signs import LifeSigns
 
 _UNREAD = attempts("process unanswered", "observer answered")
+_USER_TIMEOUT_NS = 30_000_000_000
+"""go-dqlite closes a connection whose data has been unacknowledged for this long."""
 
 
 def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> list[Episode]:
@@ -331,28 +334,32 @@ class _Server:
     def _vanished(self, last_sent: Place) -> Episode | None:
         """Return an episode if the server's Raft traffic stopped, and then its host's TCP keep-alives stopped too."""
         evidence, name, hung_ns = self._evidence, self._name, self._timing.hung_ns
-        if self._end.time_ns - last_sent.time_ns < thresholds.VANISHED_NS:
+        least_ns = min(self._timing.election_ns, thresholds.VANISHED_NS)
+        if self._end.time_ns - last_sent.time_ns < least_ns:
             return None
         for gap in evidence.packets(name).gaps(last_sent.time_ns, last_sent.time_ns + hung_ns):
             until_ns = (gap.until or self._end).time_ns
-            if gap.since is None or until_ns - gap.since.time_ns < thresholds.VANISHED_NS:
+            if gap.since is None or until_ns - gap.since.time_ns < least_ns:
                 continue
             # An outage that has ended stays one, even if it went on to cost the server its role.
             due = Place(gap.since.time_ns + thresholds.VANISHED_NS, 0) if gap.until else self._end
             if not self._owes_packets(last_sent, due):
                 continue
-            meanwhile = gap.since.time_ns + hung_ns, until_ns - thresholds.TOGETHER_NS
+            witnessed_ns = max(gap.since.time_ns + hung_ns, reconnected_ns(gap.since, evidence))
+            meanwhile = witnessed_ns, until_ns - thresholds.TOGETHER_NS
+            is_overdue = until_ns - gap.since.time_ns >= thresholds.VANISHED_NS
             if evidence.is_traced(name) or evidence.packets_of_others([name]).within(*meanwhile):
-                return Episode(name, attempts("observer answered"), last_sent, last_sent, gap.until)
-            if gap.until is None or not self._may_be_uncaptured(gap.since, gap.until):  # all hosts fell silent
+                if is_overdue:
+                    return Episode(name, attempts("observer answered"), last_sent, last_sent, gap.until)
+            elif self._was_captured(gap.since, gap.until) if gap.until else is_overdue:  # all hosts fell silent
                 return Episode(name, attempts(), last_sent, last_sent, gap.until, "isolated")
         return None
 
-    def _may_be_uncaptured(self, since: Place, until: Place) -> bool:
-        """Whether a total silence may be a pause of the capture, after which Raft continues without reconnecting."""
+    def _was_captured(self, since: Place, until: Place) -> bool:
+        """Whether a total silence is real. If the connections outlive their timeout, the capture's clock has jumped."""
         soon = until.time_ns, until.time_ns + self._timing.following_ns
-        has_reconnected = self._evidence.at_port(self._name, "accepted").within(*soon)
-        return since.file != until.file or bool(self._raft.within(*soon) and not has_reconnected)
+        has_resumed = self._raft.within(*soon) and not self._evidence.at_port(self._name, "accepted").within(*soon)
+        return since.file == until.file and not (has_resumed and until.time_ns - since.time_ns > _USER_TIMEOUT_NS)
 
     def _owes_packets(self, last_sent: Place, due: Place) -> bool:
         """Whether the capture would show packets from the server's host between its last Raft message and `due`."""
