@@ -29,6 +29,7 @@ from raft_dissect.commands.referral import (
     with_probe_hint,
     with_voter_hint,
     with_wait_hint,
+    with_write_hint,
 )
 
 if TYPE_CHECKING:
@@ -400,7 +401,7 @@ def _print(
     if detected is not None and not options.local:
         found = referred_to_leader(report, found, detected)
     if not options.local:
-        found = with_voter_hint(report, found)
+        found = with_write_hint(report, with_voter_hint(report, found))
     if not (options.probe or options.local) and not options.files:
         found = with_probe_hint(report, found)
     return _print_conditions(found, options, clock, names_in(report.all_clusters, dict(options.name)))

@@ -110,6 +110,11 @@ def test_a_check_without_a_write_continues_at_the_leader_and_with_lxd(tmp_path, 
     assert awaits_write(report, conditions(report)) == continues
 
 
+def test_a_healthy_line_says_if_no_write_has_tested_the_disks(tmp_path):
+    assert "no write was seen" in run("health", write_inspected(tmp_path, host(1), LEADING)).out
+    assert "no write was seen" not in line("recent-election")
+
+
 def test_a_check_ends_once_a_write_has_succeeded():
     report = analyze(TEST_DATA / "services/recent-election.pcapng.xz")
     assert conditions(report)[0].state == "healthy"
