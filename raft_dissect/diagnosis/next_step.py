@@ -189,7 +189,8 @@ def _faults(
     for name in behind:
         yield _about_behind(facts, name, findings)
     covered = {*behind, *(absence.server for absence in members.missing)}
-    for finding in lasting:
+    offline = [finding for finding in lasting if finding.kind == "member_offline"]
+    for finding in (finding for finding in lasting if finding not in offline):
         kind = KINDS[finding.kind]
         if kind.headline:
             yield Step(kind.headline, finding.action)
@@ -198,6 +199,7 @@ def _faults(
             remedy = None if kind.may_be_stranger or is_either_end else _remedy(facts, finding)
             yield _with_reason(finding) if remedy is None else _about(finding.servers[0], remedy)
             covered.update(finding.servers[:1])
+    yield from _grouped([finding for finding in offline if covered.isdisjoint(finding.servers)])
 
 
 def _remedy(facts: ClusterFacts, finding: Finding) -> Step | None:

@@ -15,6 +15,7 @@ from raft_dissect.host.lxd_records import with_lxd_records
 from raft_dissect.values import Member, Place, ProcessEvent
 from raft_dissect.values.host import HostFacts, NodeRecord, ServerProcess
 from tests.support.build.heartbeats import beat, heartbeats
+from tests.support.build.hosts import host, write_inspected
 from tests.support.build.packets import START
 from tests.support.build.scripts import Script, address
 from tests.support.drive.command import run
@@ -173,6 +174,12 @@ def test_the_versions_and_the_missed_heartbeats_are_read_from_the_log_of_lxd(tmp
     rows = [(node.address, node.extensions, bool(node.offline_seconds)) for node in facts.records]
     assert rows == [(f"10.77.0.{n}:8443", 315 if n == 4 else 318, n == 4) for n in (1, 2, 3, 4)]
     assert facts.log_idle_seconds >= 3600
+
+
+def test_members_that_are_marked_offline_share_one_clause(tmp_path):
+    nodes = tuple(NodeRecord(address(n), 60, 318, offline_seconds=40 * (n > 1)) for n in (1, 2, 3))
+    line = run("health", write_inspected(tmp_path, host(1, records=nodes, log_idle_seconds=9), TRAFFIC[1])).out
+    assert "is marked offline (likewise server" in line
 
 
 @pytest.mark.parametrize("at", [1, 2], ids=["leader", "follower"])
