@@ -621,6 +621,7 @@ KINDS: dict[str, Kind] = {
         "the leader's heartbeats paused for an election timeout, and the capture cannot show why",
         peers.past_silences,
         _CLIENT_EFFECTS,
+        evidence_detector=peers.pauses_without_election,
         tracks_end=True,
         topics=("elections", "starvation"),
     ),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.cluster.facts import LeaderUnknown
 from raft_dissect.cluster.leadership.timeouts import MAX_HEARTBEATS
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
@@ -18,7 +19,8 @@ from raft_dissect.values import Place
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknown, ServerName
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, Leadership, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.quorum import Quorum
 
 UNSEEN_LEADER = ("one_place", "voter_has_leader")
@@ -151,14 +153,45 @@ def past_silences(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _past_silence(facts: ClusterFacts, gap: LeaderUnknown) -> Iterator[Finding]:
     before, after = facts.leader_at(gap.first), facts.leader_at(gap.last)
-    ends = [found.unwatched or found.ended for found in facts.absences if found.overlaps(gap.first, gap.last)]
-    faults = (fault for fault in facts.link_faults if fault.place <= gap.last)
-    ends += [fault.ended for fault in faults if fault.ended is None or fault.ended >= gap.first]
+    ends = _ends_of_faults(facts, gap)
     if not ends and before and after and _is_outage(facts, gap, is_replaced=before.leader != after.leader):
         yield _silent_leader(gap, before.leader, after.leader)
     elif after is not None or _lost_at(facts, _NOW) is None:
         moments = {min(end or gap.last, gap.last) for end in ends if end or after}
         yield from _worst_loss(facts, gap, sorted(moments, reverse=True))
+
+
+def pauses_without_election(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
+    """Yield the long pauses within a leader's term. A stand-by waits through them, and starts no election."""
+    for leadership in () if facts.estimated else facts.leaders[-MAX_SEPARATE_FINDINGS:]:
+        if facts.vantage not in (None, leadership.leader):
+            yield from _pauses(facts, leadership, evidence)
+
+
+def _pauses(facts: ClusterFacts, leadership: Leadership, evidence: Evidence) -> Iterator[Finding]:
+    name, least_ns = leadership.leader, facts.timing.campaign_ns
+    pauses = evidence.raft_from(name).gaps(max(leadership.first.time_ns, evidence.since_ns), leadership.last.time_ns)
+    long = [(since, until) for since, until in pauses if since and until and until.time_ns - since.time_ns >= least_ns]
+    for since, until in long[-MAX_SEPARATE_FINDINGS:]:
+        gap = LeaderUnknown(since, until, "one_place")
+        is_captured = since.file == until.file and not evidence.drops.within(since.time_ns, until.time_ns)
+        if is_captured and until <= leadership.last and not _is_explained(facts, gap):
+            yield _silent_leader(gap, name, name)
+
+
+def _is_explained(facts: ClusterFacts, gap: LeaderUnknown) -> bool:
+    """Whether another finding covers a pause, or the observer was a spare, which then has to catch up."""
+    places = [found.place for found in facts.elections] + [found.place for found in facts.configurations]
+    places += [found.place for found in facts.catch_ups] + [found.started for found in facts.snapshots]
+    around = range(gap.first.time_ns - facts.timing.hung_ns, gap.last.time_ns + facts.timing.hung_ns)
+    return bool(_ends_of_faults(facts, gap)) or any(place.time_ns in around for place in places)
+
+
+def _ends_of_faults(facts: ClusterFacts, gap: LeaderUnknown) -> list[Place | None]:
+    """Return the end of each absence and link fault that overlaps a period; None for an ongoing one."""
+    ends = [found.unwatched or found.ended for found in facts.absences if found.overlaps(gap.first, gap.last)]
+    faults = (fault for fault in facts.link_faults if fault.place <= gap.last)
+    return ends + [fault.ended for fault in faults if fault.ended is None or fault.ended >= gap.first]
 
 
 def _worst_loss(facts: ClusterFacts, gap: LeaderUnknown, moments: Sequence[Place]) -> Iterator[Finding]:

@@ -132,6 +132,13 @@ def test_a_server_counts_as_down_only_while_it_is_still_tried(tmp_path, tried_un
     assert ("has been down" in text, "cannot show whether it is back" in text) == (is_down, not is_down)
 
 
+def test_a_stand_by_reports_its_hung_leader_although_it_starts_no_election():
+    """`--process` at the second member of LXD. The first one gets SIGSTOP for 23 s."""
+    ((kind, text),) = alarms(str(TEST_DATA / "reported" / "standby-of-hung-leader.pcapng.xz"))
+    assert kind == "leader_silent"
+    assert "for 23 s" in text
+
+
 def test_a_leader_that_kept_sending_entries_is_not_called_silent():
     """go-dqlite with a latency setting of 700 ms: tshark shows no pause of more than 1.9 s from the leader."""
     events = run("events", "--json", str(TEST_DATA / "reported" / "slow-timers-under-load.wire.pcap.xz")).records
