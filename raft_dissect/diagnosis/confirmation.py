@@ -87,7 +87,8 @@ def shows_return(name: ServerName, kind: AbsenceKind, facts: ClusterFacts) -> bo
     is_isolated = name == facts.vantage and any(a.evidence == "isolated" and not a.ended for a in facts.absences)
     if is_isolated or (leader is None and kind in ("cut_off", "unresponsive")):
         return False
-    if not any(fault.stops_raft and not fault.ended for fault in facts.link_faults if name in fault[:2]):
+    ends = (fault.ended for fault in facts.link_faults if fault.stops_raft and name in fault[:2])
+    if all(ended and ended <= (facts.last_seen(name) or ended) for ended in ends):
         # A demoted server gets no heartbeats, so it requests votes even after its recovery.
         return leader is None or not is_campaigning(facts, name, leader) or name in health(facts).members.others
     return leader is not None and follows(facts, name, leader)  # it does not need the blocked link

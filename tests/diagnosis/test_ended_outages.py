@@ -6,7 +6,7 @@ from raft_dissect import analyze
 from raft_dissect.wire.table import STANDBY, VOTER
 from tests.drills.stored import diagnosed
 from tests.support.build.absences import missing, without_server_2
-from tests.support.build.heartbeats import beat
+from tests.support.build.heartbeats import beat, ms
 from tests.support.build.scripts import Script, change
 from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
 from tests.support.drive.command import run
@@ -67,7 +67,13 @@ def _encrypted(script):
 
 
 def test_a_capture_that_paused_shows_no_outage():
-    script = beat(beat(Script(), 0, 3000, 2, 3), 23_000, 26_000, 2, 3)
+    packets = sealed(beat(Script(), 0, 26_000, 2, 3).packets(), None, Sealing(TLS_1_3))
+    (facts,) = analyze([packet for packet in packets if not 3000 <= ms(packet.time_ns) < 23_000]).all_clusters
+    assert missing(facts) == []
+
+
+def test_a_clock_that_jumps_forward_by_a_minute_shows_no_outage():
+    script = beat(beat(Script(), 0, 3000, 2, 3), 63_000, 66_000, 2, 3)
     assert missing(_encrypted(script)) == []
 
 

@@ -39,7 +39,7 @@ def test_a_server_that_sends_but_cannot_be_reached_is_not_back(seed, view):
 
 def test_a_packet_from_behind_a_partition_does_not_resolve_the_lost_contact():
     events = diagnosed(26050, "at1.wire.late").events
-    assert [event["may_continue"] for event in events if event["event"] == "finding_ended"] == [True]
+    assert {event["event"] for event in events} & {"finding_begun", "finding_ended"} == {"finding_begun"}
 
 
 def test_slow_timers_do_not_make_a_follower_healthy_that_acknowledges_nothing():

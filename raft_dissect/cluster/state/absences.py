@@ -206,10 +206,21 @@ def _unreached(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Itera
     since = gap.since or first
     begun = since if first.time_ns - since.time_ns <= evidence.timing.campaign_ns else first
     ended = gap.until or next((failure.back for failure in outage.failures if failure.back and not failure.ended), None)
+    if ended and _awaits_attempt(outage, ended, evidence):
+        ended = None
     if is_pause or _is_between_rounds(name, gap, facts) or _has_unknown_source(outage, facts, evidence):
         yield Episode(name, attempts(), first, begun, ended)
     else:
         yield Episode(name, attempts("host unanswered"), first, begun, ended, "unacknowledged", outage.ended)
+
+
+def _awaits_attempt(outage: Outage, heard: Place, evidence: Evidence) -> bool:
+    """Whether a host has sent a packet again, but no attempt has shown yet whether it can be reached."""
+    name, age_ns = outage.receiver, evidence.end.time_ns - heard.time_ns
+    if outage.ended or age_ns >= thresholds.VANISHED_NS:
+        return False
+    working = evidence.requests_from(name) | evidence.at_port(name, "served") | evidence.at_port(name, "refused")
+    return age_ns < thresholds.GONE_NS or not working.first_from(heard.time_ns)
 
 
 def _has_unknown_source(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> bool:

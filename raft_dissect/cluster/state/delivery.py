@@ -111,6 +111,8 @@ class Delivery:
     def _receives(self, begun: Place, ended: Place | None) -> bool:
         """Whether no network fault can explain the silence. A request seen only in a system call may have been lost."""
         evidence = self._evidence
+        if ended is None and evidence.lifecycle and self._is_dialling():
+            return False
         inbound = [link.connections for link in evidence.links(self._name) if link.receiver == self._name]
         until = max(ended or self._end, self._raft.first_from(begun.time_ns + thresholds.TOGETHER_NS) or self._end)
         ends = (end for group in inbound for end in group.ended(begun.time_ns, until.time_ns))
@@ -121,6 +123,11 @@ class Delivery:
             for group in inbound
             for connection in group.open
         )
+
+    def _is_dialling(self) -> bool:
+        """Whether a SYN of the server is unanswered. Its packets then show a running process, and need not be ACKs."""
+        held = (found for client, _, route in self._evidence.contacts if client == self._name for found in route.open)
+        return any(found.found is None and found.accepted is None and not found.is_over for found in held)
 
     def _may_be_in_backoff(self, begun: Place, until: Place) -> bool:
         """Whether the responses may be waiting for a TCP retransmission, after an outage that left no trace.

@@ -154,10 +154,11 @@ def _resumed(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Place |
     """Return the start of the first Raft traffic after the failed attempts that proves delivery.
 
     For a traced sender the proof rests on responses. With a short election timeout, vote requests are just as steady,
-    and prove nothing if they also arrived while connection attempts timed out.
+    and prove nothing if they also arrived while attempts timed out or were rejected.
     """
     sender, receiver, after = outage.sender, outage.receiver, outage.last
-    if outage.of_kind("unanswered") and (evidence.is_traced(sender) or not evidence.sees_tcp):
+    is_filtered = outage.of_kind("unanswered") or outage.of_kind("rejected")
+    if is_filtered and (evidence.is_traced(sender) or not evidence.sees_tcp):
         during = outage.first.time_ns + thresholds.IN_FLIGHT_NS, after.time_ns
         if evidence.raft_from(receiver, sender).within(*during):
             after = max((after, *(election.place for election in facts.elections if election.candidate == receiver)))

@@ -352,14 +352,16 @@ class Observers:
         return signs.within(first_ns, last_ns) is not None
 
     def _is_erratic(self, observer: ServerName, peer: ServerName, signs: LifeSigns, tested: _Period) -> bool:
-        """Whether a peer was heard only briefly, and attempts to reach it failed too.
+        """Whether a peer was heard only once, or briefly while attempts to reach it failed too.
 
         System calls do not show a contested address, which lets a peer through until its neighbour entry changes.
         """
         first_ns, last_ns = tested
         if signs.sustained_from(first_ns, thresholds.NEIGHBOUR_NS):
             return False
-        if self._failing(observer, peer, (first_ns - thresholds.NEIGHBOUR_NS, first_ns)):
+        heard = signs.first_from(0)
+        is_lone = heard is None or signs.first_from(heard.time_ns + thresholds.TOGETHER_NS) is None
+        if is_lone or self._failing(observer, peer, (first_ns - thresholds.NEIGHBOUR_NS, first_ns)):
             return True
         evidence = self._evidence
         requests, wait_ns = evidence.raft_from(observer, peer), evidence.timing.following_ns

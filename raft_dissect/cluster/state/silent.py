@@ -240,7 +240,7 @@ class _Server:
         """Return an episode if a request arrived in a gap; `last_sent` is the server's last Raft message before it."""
         stalled = self._unanswered_handshake(gap)
         shown = min(filter(None, (self._unanswered_raft(gap), stalled)), default=None)
-        if shown is None or (gap.until and not self._is_long(SilentPeriod(gap.since or shown, gap.until))):
+        if shown is None or (gap.until and not (stalled or self._is_long(SilentPeriod(gap.since or shown, gap.until)))):
             return None
         was_following = last_sent is not None and last_sent == gap.since and self._was_addressed_around(last_sent)
         episode = self._delivery.episode(shown, gap.since if gap.since and was_following else shown, gap.until)
@@ -357,9 +357,11 @@ class _Server:
 
     def _was_captured(self, since: Place, until: Place) -> bool:
         """Whether a total silence is real. If the connections outlive their timeout, the capture's clock has jumped."""
+        if since.file != until.file or self._evidence.drops.within(since.time_ns, until.time_ns):
+            return False
         soon = until.time_ns, until.time_ns + self._timing.following_ns
         has_resumed = self._raft.within(*soon) and not self._evidence.at_port(self._name, "accepted").within(*soon)
-        return since.file == until.file and not (has_resumed and until.time_ns - since.time_ns > _USER_TIMEOUT_NS)
+        return not has_resumed or until.time_ns - since.time_ns <= _USER_TIMEOUT_NS
 
     def _owes_packets(self, last_sent: Place, due: Place) -> bool:
         """Whether the capture would show packets from the server's host between its last Raft message and `due`."""
