@@ -174,9 +174,16 @@ def _pauses(facts: ClusterFacts, leadership: Leadership, evidence: Evidence) -> 
     long = [(since, until) for since, until in pauses if since and until and until.time_ns - since.time_ns >= least_ns]
     for since, until in long[-MAX_SEPARATE_FINDINGS:]:
         gap = LeaderUnknown(since, until, "one_place")
-        is_captured = since.file == until.file and not evidence.drops.within(since.time_ns, until.time_ns)
-        if is_captured and until <= leadership.last and not _is_explained(facts, gap):
+        if until <= leadership.last and _was_watched(gap, evidence) and not _is_explained(facts, gap):
             yield _silent_leader(gap, name, name)
+
+
+def _was_watched(gap: LeaderUnknown, evidence: Evidence) -> bool:
+    """Whether the capture ran throughout a pause. If an interface shows no packet at all, its clock may have jumped."""
+    first_ns, last_ns = gap.first.time_ns + evidence.timing.pause_ns, gap.last.time_ns - evidence.timing.pause_ns
+    if gap.first.file != gap.last.file or evidence.drops.within(gap.first.time_ns, gap.last.time_ns):
+        return False
+    return not evidence.sees_tcp or evidence.packets_of_others(()).within(first_ns, last_ns) is not None
 
 
 def _is_explained(facts: ClusterFacts, gap: LeaderUnknown) -> bool:

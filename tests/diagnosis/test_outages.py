@@ -139,6 +139,13 @@ def test_a_stand_by_reports_its_hung_leader_although_it_starts_no_election():
     assert "for 23 s" in text
 
 
+def test_a_clock_that_jumps_forward_at_a_follower_is_no_pause_of_its_leader(tmp_path):
+    script = Script().request_vote(3, 2, 2, pre=1).vote(2, 3, 2, 0, pre=1)  # this shows the capture point
+    for time in (*range(500, 9000, 500), *range(3_609_000, 3_615_000, 500)):
+        script.at(time).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
+    assert alarms(written(tmp_path / "jump.pcap", script)) == []
+
+
 def test_a_leader_that_kept_sending_entries_is_not_called_silent():
     """go-dqlite with a latency setting of 700 ms: tshark shows no pause of more than 1.9 s from the leader."""
     events = run("events", "--json", str(TEST_DATA / "reported" / "slow-timers-under-load.wire.pcap.xz")).records
