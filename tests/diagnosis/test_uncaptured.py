@@ -47,7 +47,7 @@ def test_responses_that_wait_behind_a_missing_segment_are_no_silence(tmp_path):
 
 
 @pytest.mark.parametrize(("until", "is_lagging"), [(11_000, False), (17_000, True)])
-def test_an_entry_whose_request_is_missing_is_due_only_from_its_first_mention(until, is_lagging):
+def test_an_entry_whose_request_is_missing_is_not_as_old_as_the_capture(until, is_lagging):
     script = heartbeats(10).at(10_000).append(1, 2, 2, (2, 2), command(2))
     for time in range(10_500, until, 500):
         script.at(time).append(1, 2, 2, (2, 3)).result(2, 1, 2, 1)

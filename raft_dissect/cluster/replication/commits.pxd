@@ -33,7 +33,6 @@ cdef class LeaderLog:
     cdef long long[::1] _sizes
     cdef long long[::1] _acknowledged
     cdef object _base
-    cdef readonly object known_since_ns
     cdef object _own
     cdef long long _count
     cdef long long _done

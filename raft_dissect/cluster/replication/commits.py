@@ -113,7 +113,6 @@ class LeaderLog:
         "end",
         "followers",
         "holding",
-        "known_since_ns",
         "leader",
         "majority",
         "stalls",
@@ -151,8 +150,6 @@ class LeaderLog:
         """The highest `leader_commit` that the leader has sent."""
         self._base = -1
         """Send times and sizes are known for the entries after this index. Those entries are numbered from 1."""
-        self.known_since_ns = 0
-        """When the entries up to `_base` were first seen to exist, because their own requests were not captured."""
         self._count = 0
         self._done = 0  # number of the last entry known to be committed
         self._sent_ns = 0  # when the last message was sent
@@ -187,7 +184,6 @@ class LeaderLog:
             changed = True
             self.holding.holds(index, term)
             self._base = self.end = index
-            self.known_since_ns = time_ns
             self._count = self._done = 0
             self._sizes[0] = self._sum
         if words:

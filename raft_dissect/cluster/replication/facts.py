@@ -120,6 +120,7 @@ def _fact(
     leader, follower = parts[0].leader, parts[0].follower
     latest = max(parts, key=lambda part: part.last_ns)
     behind = _behind(latest, end_ns)
+    lags = merged((part.lags for part in parts), first_ns, end_ns)
     ack = _spread(part.times for part in parts)
     return ReplicationFact(
         leader.name,
@@ -139,12 +140,17 @@ def _fact(
         ack.less(network) if ack is not None and network is not None else None,
         _spread(part.stores for part in parts),
         *commits.of(parts),
-        merged((part.lags for part in parts), first_ns, end_ns),
+        lags,
         min(Place(part.first_ns, part.first_frame, part.first_file) for part in parts),
         max(Place(part.last_ns, part.last_frame, part.last_file) for part in parts),
         behind,
-        behind and max(latest.log.first_sent_ns(latest.match + 1) or latest.log.known_since_ns, latest.first_ns),
+        behind and max(latest.log.first_sent_ns(latest.match + 1) or _up_to_date_ns(lags), latest.first_ns),
     )
+
+
+def _up_to_date_ns(lags: Sequence[Lag]) -> int:
+    """Return when a follower last had every entry, or 0. An entry whose request was not captured is no older."""
+    return next((lag.place.time_ns for lag in reversed(lags) if lag.entries <= 0), 0)
 
 
 def _behind(part: Progress, end_ns: int) -> Lag | None:
