@@ -42,6 +42,14 @@ def test_a_packet_from_behind_a_partition_does_not_resolve_the_lost_contact():
     assert {event["event"] for event in events} & {"finding_begun", "finding_ended"} == {"finding_begun"}
 
 
+def test_a_lost_leader_is_not_resolved_while_none_is_visible():
+    """The leader and the capturing voter get SIGSTOP, and stay stopped."""
+    stem = TEST_DATA / "reported" / "two-hung-voters"
+    events = run("events", "--members", f"{stem}.yaml", f"{stem}.pcap.xz").out
+    assert "No leader" in events
+    assert "resolved" not in events
+
+
 def test_slow_timers_do_not_make_a_follower_healthy_that_acknowledges_nothing():
     assert diagnosed(27155, "at2.wire.arrival9").health["state"] == "unknown"
 

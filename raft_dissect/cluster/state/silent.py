@@ -231,7 +231,8 @@ class _Server:
 
     def _wakes_at(self, first: Place) -> bool:
         """Whether the server's first payload is late, and shows work. A lone packet may be a retransmission."""
-        if first.time_ns - self._evidence.first_ns < self._least_ns(first):
+        is_early = first.time_ns - self._evidence.first_ns < self._least_ns(first)
+        if is_early and not self._unanswered_handshake(SilentPeriod(None, first)):  # Raft's timers do not delay that
             return False
         soon = first.time_ns + 1, first.time_ns + thresholds.TOGETHER_NS
         return bool(self._raft.last_until(first.time_ns) or self._delivery.working.within(*soon))
