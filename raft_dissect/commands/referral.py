@@ -61,7 +61,8 @@ def sees_all_it_can(
     awaits_promotion = any(
         found.members and len(found.members.voters) == 1 < len(found.members.others) for found in conditions
     )
-    if local is None or awaits_promotion:
+    owes_response = any(not pair.responded for facts in report.all_clusters for pair in facts.replication)
+    if local is None or awaits_promotion or owes_response:
         return False
     lacks_write = needs_write and not any(map(_has_stored, report.all_clusters))
     return is_idle or (leader_to_ask(report, conditions, local) is not None and not lacks_write)

@@ -96,6 +96,8 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     for view in facts.hosts:
         if (waiting := unaccepted(view)) is not None:
             return waiting
+        if view.server == follower and (mismatch := _other_id(view)) is not None:
+            return mismatch
         if view.server in (follower, *voters_of(facts)) and (young := recent_start(view)) is not None:
             return young
     # While the roles are unknown, any server that the leader tries may be a voter.
@@ -106,6 +108,17 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     return Step(
         f"{servers(unstable)} restarted or disconnected moments ago",
         f"check the log of {servers(unstable)}, unless a restart was planned; capture for longer",
+    )
+
+
+def _other_id(view: HostView) -> Step | None:
+    """Return the doubt about a follower whose address is listed with another id. The list may be outdated."""
+    own = view.facts.own
+    if own is None or not view.is_outsider or all(member.address != own.address for member in view.facts.members):
+        return None
+    return Step(
+        "its member list has another id at this member's address, so its vote may not count",
+        "run `sudo raft-dissect disk` before you stop any voter",
     )
 
 

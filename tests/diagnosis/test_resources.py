@@ -3,7 +3,7 @@
 import pytest
 
 from raft_dissect import analyze
-from raft_dissect.commands.referral import awaits_write, began_late
+from raft_dissect.commands.referral import awaits_write, began_late, sees_all_it_can
 from raft_dissect.results.condition import conditions
 from raft_dissect.values.host import Load
 from tests.support.build.heartbeats import beat
@@ -113,6 +113,20 @@ def test_a_check_without_a_write_continues_at_the_leader_and_with_lxd(tmp_path, 
 def test_a_healthy_line_says_if_no_write_has_tested_the_disks(tmp_path):
     assert "no write was seen" in run("health", write_inspected(tmp_path, host(1), LEADING)).out
     assert "no write was seen" not in line("recent-election")
+
+
+def test_a_check_continues_while_the_local_follower_has_not_responded():
+    """Its Raft instance has stopped, while the process still reads heartbeats."""
+    report = analyze(TEST_DATA / "services/unavailable-follower.pcapng.xz")
+    assert not sees_all_it_can(report, conditions(report), object(), needs_write=False)
+
+
+def test_a_follower_points_out_that_its_id_is_not_the_listed_one():
+    assert "another id at this member's address" in line("wrong-id")
+
+
+def test_a_voter_that_was_off_before_the_check_is_not_dated_to_its_start():
+    assert line("sole-voter-off").startswith("no leader: ")
 
 
 def test_a_check_ends_once_a_write_has_succeeded():

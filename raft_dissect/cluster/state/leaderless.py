@@ -197,8 +197,9 @@ def _since_sole_voter_stopped(facts: ClusterFacts, gap: Leaderless) -> Leaderles
     members = quorum(facts, gap.last)
     stop = next((found for found in members.missing if not found.is_direct), None)
     if len(members.voters) == 1 and stop is not None and stop.begun > gap.first:
-        # A refusal of the first attempt does not show when the server stopped.
-        is_first = stop.evidence == "refused" and stop.begun.time_ns - gap.first.time_ns < thresholds.BLOCKED_NS
+        # A failure of the first attempt does not show when the server stopped.
+        is_attempt = stop.evidence in ("refused", "unacknowledged")
+        is_first = is_attempt and stop.begun.time_ns - gap.first.time_ns < thresholds.BLOCKED_NS
         return gap._replace(first=stop.begun, begins=gap.begins and is_first)
     return gap
 
