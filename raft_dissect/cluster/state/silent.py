@@ -231,8 +231,9 @@ class _Server:
 
     def _wakes_at(self, first: Place) -> bool:
         """Whether the server's first payload is late, and shows work. A lone packet may be a retransmission."""
-        is_early = first.time_ns - self._evidence.first_ns < self._least_ns(first)
-        if is_early and not self._unanswered_handshake(SilentPeriod(None, first)):  # Raft's timers do not delay that
+        late_ns = first.time_ns - self._evidence.first_ns
+        had_stalled = late_ns >= thresholds.HANDSHAKE_NS and self._unanswered_handshake(SilentPeriod(None, first))
+        if late_ns < self._least_ns(first) and not had_stalled:  # slow Raft timers delay no handshake
             return False
         soon = first.time_ns + 1, first.time_ns + thresholds.TOGETHER_NS
         return bool(self._raft.last_until(first.time_ns) or self._delivery.working.within(*soon))
