@@ -117,7 +117,7 @@ def _other_id(view: HostView) -> Step | None:
     if own is None or not view.is_outsider or all(member.address != own.address for member in view.facts.members):
         return None
     return Step(
-        "its member list has another id at this member's address, so its vote may not count",
+        "the member list has another id at this member's address, so this member's vote may not count",
         "run `sudo raft-dissect disk` before you stop any voter",
     )
 
