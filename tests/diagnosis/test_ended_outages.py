@@ -3,7 +3,7 @@
 import pytest
 
 from raft_dissect import analyze
-from raft_dissect.wire.table import STANDBY, VOTER
+from raft_dissect.wire.table import SPARE, STANDBY, VOTER
 from tests.drills.stored import diagnosed
 from tests.support.build.absences import facts as facts_of
 from tests.support.build.absences import missing, refused, without_server_2
@@ -89,6 +89,16 @@ def test_a_voter_to_which_the_leader_had_no_route_whatever_its_later_role(later_
     beat(without_server_2(beat(script, 0, 3000, 2, 3), 3000, 23_000), 23_000, 26_000, 2, 3)
     script.append(1, 3, 2, (1, 2), change(2, {1: VOTER, 2: later_role, 3: VOTER}))
     assert missing(script.facts()) == [(2, "unresponsive", 2902, 23_002)]
+
+
+def test_a_voter_that_was_demoted_after_a_silence_stays_reported_under_the_next_leader():
+    script = Script().append(1, 3, 2, (0, 0), change(2, dict.fromkeys((1, 2, 3), VOTER)))
+    without_server_2(beat(script, 0, 3000, 2, 3), 3000, 13_000)
+    script.append(1, 3, 2, (1, 2), change(2, {1: VOTER, 2: SPARE, 3: VOTER}))
+    without_server_2(script, 13_000, 15_000)
+    for time in range(15_000, 17_000, 100):
+        script.at(time).append(3, 1, 3, (2, 2)).wait(2).result(1, 3, 3, 2)
+    assert missing(script.facts()) == [(2, "unresponsive", 2902, None)]
 
 
 def test_each_period_in_which_a_follower_requested_votes_instead():

@@ -6,6 +6,7 @@ import pytest
 
 from raft_dissect.cluster.facts import Absence
 from raft_dissect.events.kinds import VoterCount
+from raft_dissect.wire.table import SPARE, STANDBY, VOTER
 from tests.support import captures
 from tests.support.build.absences import (
     TO_SERVER_2,
@@ -18,7 +19,7 @@ from tests.support.build.absences import (
 )
 from tests.support.build.heartbeats import beat, ms
 from tests.support.build.notices import arp
-from tests.support.build.scripts import Script
+from tests.support.build.scripts import Script, change
 from tests.support.build.tcp_fields import sent_at
 from tests.support.build.transformations import by_time, numbered
 from tests.support.drive.events import emitted_from, events
@@ -38,6 +39,15 @@ def about(fact: object) -> object:
     if isinstance(fact, Absence):
         return fact.server, fact.kind
     return fact[:3] if isinstance(fact, VoterCount) else fact
+
+
+def test_a_prompt_demotion_is_no_outage_however_many_configurations_follow() -> None:
+    script = Script().append(1, 3, 2, (0, 0), change(2, dict.fromkeys((1, 2, 3), VOTER)))
+    beat(script, 0, 3000, 2, 3)
+    for index, time in enumerate(range(3000, 75_000, 12_000), 1):
+        roles = {1: VOTER, 2: SPARE, 3: (VOTER, STANDBY)[index % 2]}
+        without_server_2(script.append(1, 3, 2, (2, index), change(2, roles)), time, time + 12_000)
+    assert emitted(script) == []
 
 
 def test_a_down_server_and_its_return_are_emitted() -> None:

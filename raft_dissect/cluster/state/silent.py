@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+from itertools import takewhile
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
@@ -394,11 +396,11 @@ class _Server:
         The products demote the members that they cannot reach, so this shows failed attempts that were not captured.
         """
         facts, name = self._facts, self._name
-        last, leader = facts.last_seen(name), facts.current_leader
-        if last is None or leader is None or name == facts.vantage or facts.unreadable_configuration:
+        last, demoted = facts.last_seen(name), _spare_since(name, facts)
+        if last is None or demoted is None or name == facts.vantage or facts.unreadable_configuration:
             return
-        demoted = _spare_since(name, facts)
-        if demoted is None or demoted.time_ns - last.time_ns < self._timing.campaign_ns:
+        leader = facts.acting_leader(demoted.time_ns)
+        if leader is None or demoted.time_ns - last.time_ns < self._timing.campaign_ns:
             return
         was_led = leader.leader == facts.vantage and leader.first < last and self._was_addressed_around(last)
         gaps = (gap for gap in facts.leaderless if gap.first == last and gap.ended_by == "elected")
@@ -463,10 +465,10 @@ class _Server:
 
 
 def _spare_since(name: ServerName, facts: ClusterFacts) -> Place | None:
-    """Return the packet of the configuration that made a server a spare; None if it is not a spare now."""
-    since = None
-    for configuration in reversed(facts.configurations):
-        if not is_spare(name, configuration):
-            break
-        since = configuration.place
-    return since
+    """Return the packet of the configuration that made a server a spare; None if it is not a spare now.
+
+    A poll gets only the latest configurations. If the oldest has a known change, the demotion may precede it.
+    """
+    spare = list(takewhile(partial(is_spare, name), reversed(facts.configurations)))
+    is_known = spare and (len(spare) < len(facts.configurations) or spare[-1].change is None)
+    return spare[-1].place if is_known else None
