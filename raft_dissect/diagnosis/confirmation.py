@@ -112,7 +112,8 @@ def _gone_ns(name: ServerName, facts: ClusterFacts) -> int:
 
 def _may_run_elsewhere(absence: Absence, facts: ClusterFacts) -> bool:
     """Whether a refusing server was never seen alive. If another host has its address, it will soon request votes."""
-    return absence.kind == "down" and absence.evidence == "refused" and facts.last_seen(absence.server) is None
+    is_refusing = absence.kind == "down" and absence.evidence in ("refused", "probe")
+    return is_refusing and facts.last_seen(absence.server) is None
 
 
 def _blocks_new_connections(finding: Finding, facts: ClusterFacts) -> bool:
