@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.encrypted.analysis import EncryptedAnalysis
-    from raft_dissect.cluster.facts import Backlog
+    from raft_dissect.cluster.facts import Backlog, Unreached
     from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.observed.observations import Observations
     from raft_dissect.tls.estimates.traffic import EncryptedTraffic
@@ -185,9 +185,10 @@ class EncryptedClusters:
             and (attempt.ended is None or _is_mutual(str(attempt.sender), attempt.address, observations))
             and attempt.last.time_ns - attempt.place.time_ns >= SECOND_NS
         ]
-        # Between peers, one rejection is enough.
-        rejected = ((str(lost.sender), lost.address) for lost in self.reach.by_address() if lost.kind == "rejected")
-        found += [(*route, _MANY_ATTEMPTS) for route in rejected if _is_mutual(*route, observations)]
+        # Between peers, one connection attempt that was rejected or is still unanswered is enough.
+        blocked = (lost for lost in self.reach.by_address() if _is_blocked(lost))
+        routes = ((str(lost.sender), lost.address) for lost in blocked)
+        found += [(*route, _MANY_ATTEMPTS) for route in routes if _is_mutual(*route, observations)]
         for client, address, route in observations.all_routes() if observations.sees_tls_hellos else ():
             found += [(client, address, len(timeline.intervals())) for timeline in route.timelines("stalled")]
         found += _mutual_aborts(observations)
@@ -235,6 +236,10 @@ def _mutual_aborts(observations: Observations) -> Iterator[tuple[str, str, int]]
     for client, address, route in observations.all_routes() if observations.sees_tls_hellos else ():
         if route.aborts and _is_mutual(client, address, observations):
             yield client, address, len(route.aborts)
+
+
+def _is_blocked(attempt: Unreached) -> bool:
+    return attempt.kind == "rejected" or (attempt.kind == "unanswered" and attempt.times > 1 and not attempt.ended)
 
 
 def _is_mutual(client: str, address: str, observations: Observations) -> bool:
