@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.absences import is_hang_of_replaced_leader
-from raft_dissect.cluster.state.health import follows, health, is_campaigning
+from raft_dissect.cluster.state.health import health
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.util.addresses import split
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
-    from raft_dissect.cluster.facts import Absence, AbsenceKind, ClusterFacts, ServerName
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName
     from raft_dissect.diagnosis.findings import Finding
 
 
@@ -67,32 +67,6 @@ def finding_ns(finding: Finding, facts: ClusterFacts) -> int:
     if finding.kind in ("vain_candidate", "former_member") and not health(facts).members.is_known:
         return thresholds.ROLES_NS  # until then, a healthy spare looks the same
     return least_ns
-
-
-def shows_recovery(finding: Finding, facts: ClusterFacts) -> bool:
-    """Whether a finding that the diagnosis no longer has is over. Lost servers must be seen to work with a leader."""
-    if KINDS[finding.kind].subject not in ("absence", "link", "peers"):
-        return not KINDS[finding.kind].ends_with_leader or health(facts).leader is not None
-    found = health(facts)
-    if found.leader is None:
-        return False
-    return found.state == "healthy" or all(follows(facts, name, found.leader) for name in finding.servers)
-
-
-def shows_return(name: ServerName, kind: AbsenceKind, facts: ClusterFacts) -> bool:
-    """Whether an absence that the diagnosis no longer has is over. An unreachable server still requests votes."""
-    leader = facts.current_leader
-    rebound = (found for found in facts.rebindings if name in found.servers and not found.is_over)
-    if any(found.is_proven or found.new_host for found in rebound):
-        return False
-    is_isolated = name == facts.vantage and any(a.evidence == "isolated" and not a.ended for a in facts.absences)
-    if is_isolated or (leader is None and kind in ("cut_off", "unresponsive")):
-        return False
-    ends = (fault.ended for fault in facts.link_faults if fault.stops_raft and name in fault[:2])
-    if all(ended and ended <= (facts.last_seen(name) or ended) for ended in ends):
-        # A demoted server gets no heartbeats, so it requests votes even after its recovery.
-        return leader is None or not is_campaigning(facts, name, leader) or name in health(facts).members.others
-    return leader is not None and follows(facts, name, leader)  # it does not need the blocked link
 
 
 def _may_share_source(name: ServerName, facts: ClusterFacts) -> bool:

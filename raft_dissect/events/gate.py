@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
+from raft_dissect.cluster.state.health import are_back
 from raft_dissect.cluster.state.observer import is_blind
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.diagnosis import confirmation, diagnose_cluster
@@ -109,12 +110,12 @@ class Gate:
     def _withdraw_absence(
         self, key: _Key, facts: ClusterFacts, horizon: Horizon, cluster: int
     ) -> Iterator[ClusterEvent]:
-        """End an absence that the diagnosis no longer has, as of the server's first message since then."""
+        """End an absence that the diagnosis no longer has, once the server is seen to work with a leader."""
         emitted = self._absences[key]
         name = _member(emitted.server, facts)
         seen = facts.last_seen(name)
         is_missing = not all(_is_over(found, facts, horizon) for found in facts.absences if found.server == name)
-        is_missing = is_missing or not confirmation.shows_return(name, emitted.kind, facts)
+        is_missing = is_missing or not are_back(facts, [name])
         ended = None if is_missing or seen is None or seen <= emitted.place else emitted.ended or seen
         emitted = self._absences[key] = emitted._replace(server=name, ended=ended)
         if ended is not None and _is_over(emitted, facts, horizon):
@@ -225,7 +226,7 @@ class Gate:
         if successor is None and (not is_certain or any(_may_replace(finding, emitted, facts) for finding in held)):
             return
         ended = Place(self._held.pop(key), 0)
-        may_continue = successor is not None or not confirmation.shows_recovery(emitted, facts)
+        may_continue = successor is not None or not _has_recovered(emitted, facts)
         event = self._end(key, emitted._replace(ended=ended, may_continue=may_continue), ended)
         if successor is not None:
             yield event._replace(superseded_by=successor.kind)
@@ -248,6 +249,14 @@ def _key(finding: Finding) -> _Key:
 def _may_resume(finding: Finding, facts: ClusterFacts, now: Place) -> bool:
     """Whether a finding ended so recently that its end is not certain."""
     return finding.ended is not None and 0 <= now.time_ns - finding.ended.time_ns < confirmation.end_ns(finding, facts)
+
+
+def _has_recovered(finding: Finding, facts: ClusterFacts) -> bool:
+    """Whether a finding that the diagnosis no longer has is known to be over."""
+    kind = KINDS[finding.kind]
+    if kind.subject in ("absence", "link", "peers"):
+        return are_back(facts, finding.servers)
+    return not kind.ends_with_leader or are_back(facts, ())
 
 
 def _precedes(finding: Finding, emitted: Finding) -> bool:

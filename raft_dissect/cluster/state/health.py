@@ -18,6 +18,8 @@ from raft_dissect.cluster.thresholds import (
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from raft_dissect.cluster.facts import ClusterFacts, Leadership, ServerName
     from raft_dissect.cluster.state.quorum import Quorum
 
@@ -111,6 +113,15 @@ def _led(facts: ClusterFacts, leader: Leadership, members: Quorum, least: int) -
     return Health("degraded" if missing or members.behind else "unknown" if is_partial else "healthy", leader, members)
 
 
+def are_back(facts: ClusterFacts, names: Collection[ServerName]) -> bool:
+    """Whether servers are seen to work with a leader. That a fault has lost its evidence does not show this."""
+    found = health(facts)
+    if found.leader is None or any(not move.is_over and move.servers & {*names} for move in facts.rebindings):
+        return False
+    leader = found.leader
+    return found.state == "healthy" or all(name != leader.leader and follows(facts, name, leader) for name in names)
+
+
 def follows(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
     """Whether a server recently sent a message other than a vote request."""
     seen = facts.last_seen(name)
@@ -120,10 +131,10 @@ def follows(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
         return False  # no heartbeat reaches it, and in TLS its first request can look like a response
     if _is_retransmitted_to(facts, name, leader, seen):
         return False  # with slow timers, TCP shows this long before a response is overdue
-    return not is_campaigning(facts, name, leader)
+    return not _is_campaigning(facts, name, leader)
 
 
-def is_campaigning(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
+def _is_campaigning(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
     """Whether a server's last message was a vote request, although the leader had been elected before."""
     asked = next((election.place for election in reversed(facts.elections) if election.candidate == name), None)
     if asked is None or asked <= leader.first:
