@@ -231,7 +231,6 @@ KINDS: dict[str, Kind] = {
         missing.missing_servers,
         _ABSENCE_EFFECTS,
         tracks_end=True,
-        evidence_detector=restarts.unwatched_exits,
         topics=("logs",),
         subject="absence",
     ),

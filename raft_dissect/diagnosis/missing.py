@@ -119,7 +119,7 @@ def _unwatched(facts: ClusterFacts, absence: Absence, last: Place) -> Finding:
     length = f" for at least {duration(seconds)}" if seconds else ""
     other_view = "give --process the program's name" if absence.evidence == "exited" else "run `health --probe`"
     return Finding.of(
-        severity="warning",
+        severity="note" if absence.evidence == "closed" and not seconds else "warning",  # as in a rolling restart
         kind=_KINDS[absence.kind],
         description=Description(
             f"{name} was {STATES[absence.kind]}{length}",

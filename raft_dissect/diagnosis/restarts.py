@@ -7,7 +7,6 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import Spans
-from raft_dissect.cluster.state.down import unwatched_exit
 from raft_dissect.cluster.thresholds import LOOP_NS, TOGETHER_NS
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.missing import RESTART_SECONDS, how_often, seconds_of
@@ -19,7 +18,6 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
     from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName
-    from raft_dissect.cluster.network.evidence import Evidence
 
 _START_SECONDS = 0.05
 """Minimum time that a process takes to restart. A shorter outage means that a proxy accepted the connection."""
@@ -132,26 +130,6 @@ def restarted_servers(facts: ClusterFacts) -> Iterator[Finding]:
             yield _short_outages(facts, name, restarts, was_restarted=True)
         if others := [outage for outage in brief if outage not in proven]:
             yield _short_outages(facts, name, others, was_restarted=False)
-
-
-def unwatched_exits(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Yield the servers that stopped, and whose return would not show in this capture."""
-    for known in facts.servers:
-        place = unwatched_exit(facts, known.name, evidence)
-        if place is not None:
-            yield Finding.of(
-                severity="note",
-                kind="server_down",
-                description=Description(
-                    f"{server(known.name)} stopped",
-                    "it closed all its connections",
-                    context="This capture cannot show whether it is back.",
-                ),
-                advice=Advice("capture on the leader to see every server"),
-                servers=(known.name,),
-                evidence=(place,),
-                ended=place,
-            )._replace(may_continue=True)
 
 
 def _unseen_election(facts: ClusterFacts, outage: Absence) -> float:

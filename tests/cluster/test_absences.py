@@ -293,8 +293,25 @@ def test_a_former_leader_may_have_returned_unseen_if_no_captured_server_contacts
     script = beat(Script(), 0, 1000, 2, 3).at(1000).kill(1)
     for time in range(2000, 8000, 100):
         script.at(time).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1)
-    assert missing(facts(script)) == []
-    assert missing(facts(script, *refused(2500, 4500, 6500, by=1, to=3))) == [(1, "down", 1000, None)]
+    (closed,) = facts(script).absences
+    (refusing,) = facts(script, *refused(2500, 4500, 6500, by=1, to=3)).absences
+    assert (closed.server, closed.kind, ms(closed.begun.time_ns), closed.is_current) == (1, "down", 1000, False)
+    assert (refusing.server, refusing.kind, ms(refusing.begun.time_ns), refusing.ended) == (1, "down", 1000, None)
+
+
+def test_a_host_that_is_switched_off_after_a_clean_stop_is_gone() -> None:
+    script = beat(Script(), 0, 1000, 2, 3).at(1000).kill(1)
+    for time in range(2000, 15_000, 100):
+        script.at(time).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1)
+    asking = Connection(Address("10.0.0.2", 50000), Address("10.0.0.1", 9001))
+    syns = [(3000 + wait, numbered(asking.syn(), 10 + wait)) for wait in (0, 1000, 3000, 7000)]
+    assert [(found.server, found.kind) for found in facts(script, *syns).absences if found.is_current] == [(1, "gone")]
+
+
+def test_a_leader_is_not_down_when_both_its_followers_go_down() -> None:
+    script = beat(Script(), 0, 1000, 2, 3).at(1000).kill(2).kill(3)
+    attempts = [*refused(1200, 2200, 3200), *refused(1300, 2300, 3300, by=3)]
+    assert [server for server, *_ in missing(facts(script, *attempts))] == [2, 3]
 
 
 def test_a_former_leader_stays_down_without_attempts_while_there_is_no_leader() -> None:

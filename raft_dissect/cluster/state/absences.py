@@ -112,12 +112,13 @@ def _with_delivery(
 def _layered(
     stops: Iterable[Absence], layers: Iterable[Iterable[Absence]], facts: ClusterFacts, end: Place
 ) -> list[Absence]:
-    """Combine one server's absences. A failure that is too short to be reported hides none of a later layer."""
+    """Combine one server's absences. One that is too short, or no longer watched, hides none of a later layer."""
     losses = [fault for fault in facts.link_faults if fault.kind == "loss"]
     found = [absence for absence in stops if _is_long_enough(absence, facts, end)]
     for layer in layers:
         kept = [a for a in _merged(layer) if not is_lossy(losses, {a.server}, a.begun, a.ended or end)]
-        found += [part for absence in kept for part in _outside(absence, found) if _is_long_enough(part, facts, end)]
+        shown = [absence._replace(ended=absence.ended or absence.unwatched) for absence in found]
+        found += [part for absence in kept for part in _outside(absence, shown) if _is_long_enough(part, facts, end)]
     return found
 
 

@@ -67,21 +67,6 @@ def closed_port(name: ServerName, evidence: Evidence) -> Place | None:
     return first if first and refused.within(first.time_ns + thresholds.BLOCKED_NS, last_sent.time_ns) else None
 
 
-def unwatched_exit(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Place | None:
-    """Return the packet at which a server closed all its connections, if a later restart would not be visible.
-
-    This does not count as an absence, because a former leader that restarts as a follower sends nothing to the other
-    followers.
-    """
-    if evidence.is_traced(name):
-        return None
-    server = _Server(facts, name, evidence, evidence.end.time_ns - thresholds.RECENT_NS)
-    begun = next((begun for gap, begun in server.closings() if gap.until is None), None)
-    if begun is None or evidence.end.time_ns - begun.time_ns < thresholds.BLOCKED_NS or server.was_reset(begun, None):
-        return None
-    return None if facts.absences_of(name, begun, evidence.end) else begun
-
-
 def _exits(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Iterator[Episode]:
     """Yield the outages of a traced process. Each lasts from an exit until the server has connections again."""
     for server, event in evidence.lifecycle:
@@ -271,7 +256,7 @@ class _Server:
 
     @cached_property
     def _exits(self) -> dict[SilentPeriod, Place]:
-        return dict(self.closings())
+        return dict(self._closings())
 
     def _unwatched(self, refusals: Sequence[Unreached], ended: Place | None) -> Place | None:
         """Return the last refused connection, if the capture would not show a restart soon after it; otherwise None."""
@@ -362,10 +347,10 @@ class _Server:
     def disconnected(self) -> Iterator[Episode]:
         """Yield the outages whose only evidence is that all the server's connections ended, with none refused."""
         for gap, begun in self._exits.items():
-            if self._is_watched(begun, gap):
-                yield Episode(self._name, attempts("process closed"), begun, begun, gap.until, "closed")
+            episode = Episode(self._name, attempts("process closed"), begun, begun, gap.until, "closed")
+            yield episode if self._is_watched(begun, gap) else episode._replace(unwatched=begun)
 
-    def closings(self) -> Iterator[tuple[SilentPeriod, Place]]:
+    def _closings(self) -> Iterator[tuple[SilentPeriod, Place]]:
         """Yield each period without connections that an exit began, and the packet of its first disconnect."""
         for gap, place in self._disconnections.items():
             last_ns = min(place.time_ns + thresholds.TOGETHER_NS, (gap.until or self._evidence.end).time_ns)
@@ -373,7 +358,8 @@ class _Server:
             peers = {peer for _, peer, _ in ends}
             if gap.until is not None and gap.until.time_ns - place.time_ns < _SAME_MOMENT_NS:
                 continue
-            if not ends or (len(peers) == 1 and self._peer_may_have_exited(peers.pop(), place)):
+            has_exited = self._peer_may_have_exited if len(peers) == 1 else self._peer_stopped
+            if all(has_exited(peer, place) for peer in peers):
                 continue
             if self._was_restarted(gap) or self._exited(gap, ends):
                 # A connection that a peer closed while the server was still sending does not mark the exit.
