@@ -9,6 +9,7 @@ from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.probes import certificate_faults, peer_faults
 from raft_dissect.diagnosis.words import SAFE_RESTART, listed, quorum_impact, server, servers
 from raft_dissect.util.addresses import split
+from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import counted, duration
 from raft_dissect.values.host import RECENT_SECONDS, SLOW_WRITE_MS
 
@@ -76,7 +77,7 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
     yield from _process(facts, view, name)
     if host.process is not None and host.process.is_socket_deleted:
         text = Description("listens on a UNIX socket whose file was deleted", "local clients cannot connect to it")
-        advice = Advice("restart it, and any systemd socket unit, once the cluster can tolerate that", SAFE_RESTART)
+        advice = _restart(facts, name, "restart it, and any systemd socket unit,")
         yield _finding("socket_deleted", name, text, advice)
     if not (is_readdressed or host.address_instead):
         yield from _connections(facts, view, name, own)
@@ -257,14 +258,20 @@ def _is_port_taken(view: HostView) -> bool:
     return bool(view.facts.has_address) and any(probe.outcome in ("responded", "stalled") for probe in own)
 
 
-def _listener(view: HostView, name: ServerName, own: Member, process: ServerProcess) -> Finding:
+def _restart(facts: ClusterFacts, name: ServerName, action: str, reason: str = "") -> Advice:
+    """Complete the advice to restart a server. With one or two voters, there is no safe moment to wait for."""
+    voters = voters_of(facts)
+    if name in voters and majority(len(voters)) == len(voters):
+        return Advice(f"{action} at a time when the database may be unavailable", reason)
+    return Advice(f"{action} once the cluster can tolerate that", f"{reason} {SAFE_RESTART}".lstrip())
+
+
+def _listener(facts: ClusterFacts, view: HostView, name: ServerName, own: Member, process: ServerProcess) -> Finding:
     """Describe a running server that does not listen, or does not accept."""
     if view.is_listening:
         text = Description(f"has stopped accepting connections ({process.listen_queue:,} in its listen queue)")
-        advice = Advice(
-            "check its log and its limit of open files, then restart it once the cluster can tolerate that",
-            f"go-dqlite stops accepting for good after a single error, such as a lack of descriptors. {SAFE_RESTART}",
-        )
+        reason = "go-dqlite stops accepting for good after a single error, such as a lack of descriptors."
+        advice = _restart(facts, name, "check its log and its limit of open files, then restart it", reason)
     elif process.other_listeners:
         text = Description(f"listens on {listed(process.other_listeners)}, but not on its address {own.address}")
         advice = Advice("check its settings and its log")
@@ -280,7 +287,7 @@ def _connections(facts: ClusterFacts, view: HostView, name: ServerName, own: Mem
     if process is None or view.is_stopped:
         return
     if not view.is_listening or view.has_stopped_accepting:
-        yield _listener(view, name, own, process)
+        yield _listener(facts, view, name, own, process)
     elif process.is_paused or view.own_probe == "stalled" or view.is_outsider or lacks_address(facts, view):
         return
     elif any((fault.kind, fault.receiver, fault.ended) == ("mtu", name, None) for fault in facts.link_faults):

@@ -57,6 +57,15 @@ def test_a_stuck_listen_queue_is_a_fault_unless_something_else_explains_it(captu
     assert ("server node1 has stopped accepting connections (15 in its listen queue)" in line) == is_named
 
 
+@pytest.mark.parametrize(
+    ("voters", "when"),
+    [(1, "the database may be unavailable"), (2, "the database may be unavailable"), (3, "can tolerate that")],
+)
+def test_the_advice_to_restart_a_voter_waits_only_for_a_tolerance_that_can_exist(capture, voters, when):
+    process = RUNNING._replace(listen_queue=15, load=Load())
+    assert when in run("health", capture(host(1, ("voter",) * voters, process=process))).out
+
+
 @pytest.mark.parametrize(("age", "hint"), [(20, True), (200, False)])
 def test_a_healthy_line_mentions_a_recent_start(capture, age, hint):
     done = run("health", capture(host(1, ("voter",), process=RUNNING._replace(started_ns=START - age * SECOND))))
