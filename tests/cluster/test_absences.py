@@ -396,6 +396,14 @@ def test_a_cluster_is_degraded_just_after_a_servers_second_crash() -> None:
     assert [finding.ended for finding in diagnose([found]) if finding.kind == "server_down"] == [None]
 
 
+def test_a_former_spare_that_persists_its_backlog_is_not_hung() -> None:
+    """Server 2 is promoted again at 10 s, responds until the leader has found its last entry, and then needs 5 s."""
+    script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 10_000)
+    beat(beat(beat(script, 10_000, 10_800, 2, 3), 10_800, 15_800, 3), 15_800, 17_000, 2, 3)
+    acknowledged = [(time, numbered(TO_SERVER_2.ack(0), time)) for time in range(10_801, 15_800, 500)]
+    assert [kind for _, kind, _, _ in missing(facts(script, *acknowledged))] == ["unresponsive"]
+
+
 def test_a_server_that_is_still_starting_is_not_hung() -> None:
     """Server 2 accepts its leader's connection at 6 s, and has not responded when the capture ends at 12 s."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3).at(1000).kill(2), 1000, 6000)

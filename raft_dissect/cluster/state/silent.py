@@ -99,8 +99,10 @@ class _Server:
         return silence.ended if self._facts.estimated else self._raft.first_from(silence.place.time_ns + 1)
 
     def _may_be_reconnecting(self, requests: LifeSigns, begun: Place, ended: Place) -> bool:
-        """Whether a short silence followed the first requests after an outage, which must be persisted and answered."""
-        before = begun.time_ns - self._timing.following_ns, begun.time_ns - thresholds.IN_FLIGHT_NS
+        """Whether a short silence followed the first requests after an outage or a promotion, and so a backlog."""
+        pause_ns = self._timing.following_ns
+        first = requests.first_from(begun.time_ns - pause_ns) or begun
+        before = first.time_ns - pause_ns, first.time_ns - thresholds.IN_FLIGHT_NS
         was_capturing = self._evidence.packets_of_others(()).last_until(before[0]) is not None
         return was_capturing and not requests.within(*before) and ended.time_ns - begun.time_ns < thresholds.RETRY_NS
 
