@@ -92,6 +92,10 @@ def test_vote_requests_after_a_silence_show_that_a_demoted_server_is_back():
     assert all(found["ended"] for found in output.alarms)
 
 
+def test_a_server_whose_silence_lost_its_evidence_is_back_once_it_follows_the_leader():
+    assert kinds(diagnosed(41705, "at1.process.late"), "server_back") == ["unresponsive"]
+
+
 def test_restarts_one_after_another_lose_no_quorum_because_a_follower_sees_a_return_late():
     output = diagnosed(31133, "at6.wire.whole")
     assert kinds(output, "server_back").count("down") == 3
