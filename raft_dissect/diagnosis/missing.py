@@ -128,7 +128,7 @@ def _unwatched(facts: ClusterFacts, absence: Absence, last: Place) -> Finding:
         ),
         advice=Advice(f"check the log of {name}, or {other_view}"),
         servers=(absence.server,),
-        evidence=(absence.place, last),
+        evidence=dict.fromkeys((absence.place, last)),
         ended=last,
     )._replace(may_continue=True)
 

@@ -264,12 +264,14 @@ FACTS: dict[str, Fact] = {
         "periods in which a server was missing. `kind`: `down` (process not running), `gone` (no TCP ACKs), `hung` "
         "(TCP ACKs, but no responses), `cut_off` (from the leader), `unresponsive` (cause unknown). `evidence`: it "
         "`refused` or `closed` connections, `exited`, left segments `unacknowledged`, was `isolated` from all peers, "
-        "ran a `campaign` despite a leader, or stalled a `handshake`; otherwise `silence`",
+        "ran a `campaign` despite a leader, or stalled a `handshake`; otherwise `silence`. After `unwatched`, the "
+        "server may have returned unseen",
         _both("server", "kind"),
         _json(**{"from": "begun.time"}),
         _csv(begun="begun.time"),
         _packet("ended"),
         _both("evidence"),
+        _packet("unwatched"),
     ),
     "link_faults": _fact(
         "LinkFault",

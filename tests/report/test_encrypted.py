@@ -39,7 +39,13 @@ def test_json_has_the_missing_server_of_an_encrypted_cluster() -> None:
     assert [(leader["leader"], leader["term"]) for leader in cluster["leaders"]] == [("10.77.0.1", None)]
     (absence,) = cluster["absences"]
     assert (absence["server"], absence["kind"], absence["evidence"]) == ("10.77.0.2", "gone", "unacknowledged")
-    assert absence["ended"] is None
+    assert (absence["ended"], absence["unwatched"]) == (None, None)
+
+
+def test_json_tells_an_outage_whose_end_would_not_show_from_an_ongoing_one() -> None:
+    (cluster,) = report(str(TEST_DATA / "reported" / "sole-member-exit.pcapng.xz"))["estimated"]
+    (absence,) = cluster["absences"]
+    assert (absence["ended"], absence["unwatched"]) == (None, absence["from"])
 
 
 def test_csv_marks_estimated_rows_and_leaves_out_what_tls_hides() -> None:

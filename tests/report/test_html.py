@@ -11,6 +11,7 @@ import pytest
 
 import raft_dissect
 from raft_dissect.cluster.facts import (
+    Absence,
     ClusterFacts,
     ConfigurationFact,
     Election,
@@ -443,6 +444,14 @@ def test_elections_of_a_timeline_take_little_memory() -> None:
         tracemalloc.stop()
     assert len(drawn[1].did) == 1000
     assert size < 1000 * 500
+
+
+def test_an_outage_is_drawn_only_as_far_as_the_capture_shows_it() -> None:
+    stop = Absence(1, "down", place(10), place(10), None, unwatched=place(13))
+    facts = cluster(servers=(server(1),), absences=(stop,))
+    context = Context(Clock(), ("stop.pcap",), names_in([facts]))
+    (drawn,) = lanes(facts, {}, context, place(60).time_ns)[1].missing
+    assert drawn[:2] == (place(10).time_ns, place(13).time_ns)
 
 
 def test_no_link_points_to_an_omitted_row(tmp_path: Path) -> None:

@@ -296,7 +296,8 @@ def _add_snapshots(made: Mapping[ServerName, Lane], snapshots: Sequence[Snapshot
 
 def _add_faults(made: Mapping[ServerName, Lane], facts: ClusterFacts, context: Context, last_ns: int) -> None:
     for absence in facts.absences:
-        until_ns = last_ns if absence.ended is None else absence.ended.time_ns
+        until = absence.ended or absence.unwatched
+        until_ns = last_ns if until is None else until.time_ns
         made[absence.server].missing.append(
             Stretch(absence.begun.time_ns, until_ns, ABSENCES[absence.kind], absence.place)
         )
