@@ -252,9 +252,12 @@ def _may_resume(finding: Finding, facts: ClusterFacts, now: Place) -> bool:
 
 
 def _has_recovered(finding: Finding, facts: ClusterFacts) -> bool:
-    """Whether a finding that the diagnosis no longer has is known to be over."""
+    """Whether a finding that the diagnosis no longer has is known to be over.
+
+    A fault that makes servers unresponsive is over only when they are back.
+    """
     kind = KINDS[finding.kind]
-    if kind.subject in ("absence", "link", "peers"):
+    if kind.subject in ("absence", "link", "peers") or "server_unresponsive" in kind.effects:
         return are_back(facts, finding.servers)
     return not kind.ends_with_leader or are_back(facts, ())
 

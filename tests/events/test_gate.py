@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raft_dissect.cluster.facts import Absence, Leaderless
+from raft_dissect.cluster.facts import Absence, Leaderless, Leadership, Rebinding
 from raft_dissect.events import gate
 from raft_dissect.events.certain import Horizon
 from tests.support.build.facts import FINDING, NOTHING, at
@@ -62,6 +62,19 @@ def test_a_vague_finding_stays_open_until_its_cause_is_confirmed(findings) -> No
         (9, "finding_begun", "server_down", None),
         (9, "finding_ended", "server_unresponsive", "server_down"),
     ]
+
+
+@pytest.mark.parametrize("is_over", [False, True])
+def test_a_move_that_loses_its_proof_is_resolved_only_if_the_address_works_again(monkeypatch, is_over: bool) -> None:
+    moved = FINDING._replace(kind="server_moved")
+    doubt = Rebinding(2, "10.0.0.2", "new_host", at(0), at(20), is_proven=False, is_over=is_over)
+    facts = NOTHING._replace(leaders=(Leadership(1, 1, at(0), at(20), "capture_end"),), rebindings=(doubt,), end=at(20))
+    monkeypatch.setattr(gate, "is_blind", lambda _: False)
+    monkeypatch.setattr(gate, "diagnose_cluster", lambda _, evidence: [moved] if evidence.end < at(5) else [])
+    own = gate.Gate()
+    polls = [own.findings(facts, SimpleNamespace(end=at(second)), 0, is_last=False) for second in range(12)]
+    ends = [event.fact.may_continue for events in polls for event in events if event.kind == "finding_ended"]
+    assert ends == [not is_over]
 
 
 def test_with_slow_timers_a_finding_must_outlast_four_heartbeats(findings) -> None:
