@@ -384,13 +384,26 @@ class _Server:
         # A switch may have flooded a single message from a connection that is otherwise not visible.
         was_steady = self._raft.within(last_ns - timers.following_ns, last_ns - thresholds.IN_FLIGHT_NS)
         has_keep_alive = self._facts.estimated or evidence.at_port(name, "served").last_until(self._end.time_ns)
-        return name != self._facts.vantage and bool(was_steady and (has_keep_alive or self._is_owed_heartbeats(due)))
+        if name == self._facts.vantage or not was_steady:
+            return False
+        return bool(has_keep_alive) or self._is_owed_heartbeats(last_sent, due)
 
-    def _is_owed_heartbeats(self, due: Place) -> bool:
-        """Whether the server is a voter of the capturing leader, which tries to reach it unless it has no route."""
-        leader, members = self._facts.acting_leader(due.time_ns), quorum(self._facts, due)
-        is_at_leader = leader is not None and leader.leader == self._facts.vantage
-        return is_at_leader and members.is_known and self._name in members.voters
+    def _is_owed_heartbeats(self, last_sent: Place, due: Place) -> bool:
+        """Whether the server is a replica of the capturing leader, which tries to reach it unless it has no route.
+
+        A stand-by remains one until a configuration says otherwise, which the leader would send to the other replicas.
+        """
+        facts = self._facts
+        leader, members = facts.acting_leader(due.time_ns), quorum(facts, due)
+        if leader is None or leader.leader != facts.vantage:
+            return False
+        if members.is_known and self._name in members.voters:
+            return True
+        if facts.unreadable_configuration or not self._evidence.is_complete(last_sent, due):
+            return False
+        latest = facts.configuration_at(due)
+        is_replica = latest is None or any(s.id == self._name and s.role_name != "spare" for s in latest.servers)
+        return is_replica and leader.first < last_sent and due.time_ns - leader.last.time_ns <= self._timing.pause_ns
 
     def when_demoted(self) -> Iterator[Episode]:
         """Yield an episode if the server fell silent while it owed messages, and was later demoted to spare.
