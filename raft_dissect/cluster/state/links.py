@@ -161,6 +161,8 @@ def _resumed(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Place |
     if is_filtered and (evidence.is_traced(sender) or not evidence.sees_tcp):
         during = outage.first.time_ns + thresholds.IN_FLIGHT_NS, after.time_ns
         if evidence.raft_from(receiver, sender).within(*during):
+            if not all(lost.ended for lost in outage.of_kind("unacknowledged")):
+                return None  # a leader keeps sending too, while the responses wait in TCP
             after = max((after, *(election.place for election in facts.elections if election.candidate == receiver)))
     flows = _proof_of_delivery(sender, receiver, evidence)
     starts = [flow.sustained_from(after.time_ns + 1, _SUSTAINED_NS) for flow in flows]
@@ -187,7 +189,7 @@ def _is_up(outage: Outage, evidence: Evidence) -> bool:
     A packet after the last failure proves nothing: the host may have recovered while TCP waits to retransmit.
     """
     unresolved = outage.of_kind("unresolved")
-    if outage.of_kind("rejected") or any(failure.alive for failure in unresolved):
+    if outage.of_kind("rejected") or any(failure.alive for failure in unresolved) or _is_awaited(outage, evidence):
         return True
     if outage.receiver == evidence.vantage and outage.last > outage.first and not unresolved:
         return True  # the capture runs on the receiver's host
