@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import deque
-from sys import intern
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from raft_dissect.observed.activity import PAUSE_NS, Activity, ExpectedHeartbeats, Timeline
@@ -43,6 +43,8 @@ _KEEP_ALIVE_NS = 17_000_000_000
 """An open connection shows a packet within this time, because Go's TCP keep-alive period is 15 s."""
 _BRIEF_NS = 200_000_000
 """A server that closes a connection within this time may be a proxy whose backend is not running."""
+_address_text = lru_cache(maxsize=1024)(str)
+"""The routes to a listening address share one string. `sys.intern` would never free it on Python 3.12."""
 
 EvidenceKind = Literal[
     "sent",
@@ -464,7 +466,7 @@ class Observations:
 
     def route(self, client: str, server: Endpoint) -> Connections:
         """Return the connections from a host to a listening address."""
-        address = intern(str(server))
+        address = _address_text(server)
         self._used.pop((address, client), None)
         if len(self._used) >= MAX_ROUTES:
             self._evict()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import struct
 from functools import lru_cache
-from sys import intern
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, below_network, network_layer
@@ -172,17 +171,14 @@ def ports_of(key: bytes) -> tuple[int, int]:
 @lru_cache(maxsize=1024)
 def _listener(host: bytes, port: int) -> Endpoint:
     """Return one object for all connections to a port."""
-    return Endpoint(intern(host_text(host)), port)
+    return Endpoint(host_text(host), port)
 
 
 def endpoints_of(key: bytes) -> tuple[Endpoint, Endpoint]:
-    """Return the source and destination of a direction. Host strings are interned to save memory."""
+    """Return the source and destination of a direction."""
     host = (len(key) - 4) // 2
     source_port, destination_port = ports_of(key)
-    return (
-        Endpoint(intern(host_text(key[:host])), source_port),
-        _listener(key[host : 2 * host], destination_port),
-    )
+    return Endpoint(host_text(key[:host]), source_port), _listener(key[host : 2 * host], destination_port)
 
 
 def ip_header(hosts: bytes, length: int, identification: int = 0) -> bytes:
@@ -195,7 +191,7 @@ def ip_header(hosts: bytes, length: int, identification: int = 0) -> bytes:
 
 @lru_cache(maxsize=1024)
 def host_text(host: bytes) -> str:
-    """An address in its usual text form."""
+    """An address in its usual text form. Recent addresses share one string, to save memory."""
     if len(host) == _IPV4_LENGTH:
         return ".".join(map(str, host))
     import socket  # imported lazily: few captures have IPv6

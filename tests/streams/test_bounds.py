@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import sys
 import tracemalloc
 from itertools import chain, islice, repeat, zip_longest
 from typing import TYPE_CHECKING
@@ -165,6 +166,16 @@ def test_connections_that_are_reset_immediately_are_evicted_like_others(monkeypa
         assert tracemalloc.get_traced_memory()[1] < MEBIBYTE
     finally:
         tracemalloc.stop()
+
+
+def test_addresses_from_packets_are_not_interned() -> None:
+    """Python 3.12 never frees an interned string, and every version grows its table of them by megabytes at a time."""
+    under_test = Engine([9001])
+    connection = Connection(Address("10.8.7.6", 1000))
+    frames = (*connection.opening(), connection.data(0, STREAM.data))
+    events = [event for frame in frames for event in under_test.feed(Packet(frame, START, 1, len(frame), 1))]
+    (host,) = {event.stream.source.host for event in events if isinstance(event, Message)}
+    assert sys.intern(host.encode().decode()) is not host
 
 
 # --- Segments that are never completed ---
