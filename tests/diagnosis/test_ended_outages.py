@@ -127,3 +127,9 @@ def test_a_lone_earlier_record_does_not_deny_a_new_encrypted_replica_the_time_to
     beat(without_server_2(script, 4000, 13_000), 13_000, 15_000, 2, 3)
     beat(beat(script, 15_000, 23_000, 3), 23_000, 30_000, 2, 3)
     assert missing(_encrypted(script)) == []
+
+
+def test_an_exit_that_only_two_refusals_show_stays_after_the_restart():
+    """The former leader is in a restart loop. The capturing member tries it during two of its outages."""
+    findings = analyze(TEST_DATA / "reported" / "exit-refused-twice.pcap.xz").findings
+    assert [len(finding.evidence) for finding in findings if finding.kind == "server_restarted"] == [2]

@@ -477,10 +477,10 @@ class _Server:
 
 
 def _are_persistent(refusals: Sequence[Unreached], gap: SilentPeriod) -> bool:
-    """Whether refusals are more than those of servers that start one after another, which soon end."""
+    """Whether refusals are more than those of servers that start one after another: early, and soon over."""
     span_ns = max(failure.last for failure in refusals).time_ns - refusals[0].place.time_ns
     is_late = gap.until is None or gap.until.time_ns - refusals[0].place.time_ns >= thresholds.STABLE_NS
-    is_lasting = is_late or span_ns >= thresholds.BLOCKED_NS
+    is_lasting = is_late or gap.since is not None or span_ns >= thresholds.BLOCKED_NS
     return sum(failure.times for failure in refusals) >= thresholds.MIN_REFUSALS - is_lasting
 
 
