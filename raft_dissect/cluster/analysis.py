@@ -360,7 +360,10 @@ class Analysis:
             return False
         failing = {frozenset(lost[:2]) for lost in unreached if lost.kind != "refused" and not lost.ended}
         answered = [frozenset((leader.resolved.name, each.follower.resolved.name)) for each in own if each.answered]
-        return failing.issuperset(answered) if answered else end_ns - leader_term.last_ns >= thresholds.JUST_NOW_NS
+        if answered:
+            return failing.issuperset(answered)
+        # Heartbeats share a segment only after they have waited for an acknowledgement.
+        return end_ns - leader_term.last_ns >= thresholds.JUST_NOW_NS or any(each.heartbeats > 1 for each in own)
 
     def _visibility(self, facts: ClusterFacts, timeout: ElectionTimeout, unread: Sequence[Unread]) -> Visibility:
         return Visibility(
