@@ -146,15 +146,13 @@ def with_lost_leader(facts: ClusterFacts, finding: Finding, missing: ServerName 
 
 
 def unresolved_members(facts: ClusterFacts) -> list[Unreached]:
-    """Return the current neighbour requests without a reply, unless all voters are accounted for."""
+    """Return the current neighbour requests without a reply, unless the voters are known and accounted for."""
     end = facts.end
     if end is None or not facts.unresolved:
         return []
     members = quorum(facts, end)
     missing = {absence.server for absence in members.missing}
-    # Only a leader exchanges messages with all voters.
-    shows_all = members.is_known or (members.shows_all and facts.current_leader is not None)
-    if shows_all and all(name in missing or facts.last_seen(name) for name in members.voters):
+    if members.is_known and all(name in missing or facts.last_seen(name) for name in members.voters):
         return []
     return [lost for lost in facts.unresolved if end.time_ns - lost.last.time_ns <= RECENT_NS]
 
