@@ -133,22 +133,49 @@ def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def unanswered_campaigns(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Yield the unexplained periods in which the observer kept requesting votes, and no Raft traffic reached it.
-
-    That needs no identity of the former senders, which NAT and second addresses hide. A spare would get responses.
-    """
-    name, least_ns = facts.vantage, facts.timing.election_ns
+    """Yield the unexplained periods in which the observer's vote requests were ignored. A spare would get responses."""
+    name = facts.vantage
     if name is None or facts.rebindings:
         return
     for gap in facts.leader_unknown[-MAX_SEPARATE_FINDINGS:]:
         rounds = [found for found in between(facts.elections, gap.first, gap.last) if found.candidate == name]
-        silence = evidence.raft_to(name).gap_at(rounds[0].place.time_ns) if rounds else None
-        if silence is None or silence.since is None or _ends_of_faults(facts, gap):
-            continue
-        last = max(found.place for found in rounds if found.place.time_ns <= (silence.until or _NOW).time_ns)
-        is_long = last.time_ns - rounds[0].place.time_ns >= least_ns and evidence.is_complete(silence.since, last)
-        if is_long and (silence.until or _lost_at(facts, _NOW) is None):
-            yield _campaign(facts, rounds[1], last, silence.until)
+        if rounds and not _ends_of_faults(facts, gap):
+            found = _ignored_by_all(facts, rounds, evidence) or _ignored_by_leader(facts, gap, rounds, evidence)
+            if found is not None and (found.ended or _lost_at(facts, _NOW) is None):
+                yield found
+
+
+def _ignored_by_all(facts: ClusterFacts, rounds: Sequence[Election], evidence: Evidence) -> Finding | None:
+    """Describe the rounds in which no Raft traffic arrived. That needs no identity of the senders, which NAT hides."""
+    first = rounds[0]
+    silence = evidence.raft_to(first.candidate).gap_at(first.place.time_ns)
+    if silence is None or silence.since is None:
+        return None
+    last = max(found.place for found in rounds if found.place.time_ns <= (silence.until or _NOW).time_ns)
+    if last.time_ns - first.place.time_ns < facts.timing.election_ns or not evidence.is_complete(silence.since, last):
+        return None
+    return _campaign(facts, rounds[1], last, silence.until)
+
+
+def _ignored_by_leader(
+    facts: ClusterFacts, gap: LeaderUnknown, rounds: Sequence[Election], evidence: Evidence
+) -> Finding | None:
+    """Describe the rounds to which only other voters responded. A leader that serves clients has no absence."""
+    leadership = facts.leader_at(gap.first)
+    if leadership is None or not evidence.is_complete(gap.first, gap.last):
+        return None
+    leader = leadership.leader
+    ignored = [
+        found
+        for found in rounds
+        if leader in found.requests and found.refused and not found.granted
+        if all(refusal.voter != leader for refusal in found.refused)
+    ]
+    is_usual = 2 * len(ignored) > len(rounds)  # the leader responds once after each reconnection
+    if not is_usual or ignored[-1].place.time_ns - ignored[0].place.time_ns < facts.timing.election_ns:
+        return None
+    ended = None if gap.last == facts.end else gap.last
+    return _campaign(facts, ignored[0]._replace(requests=(leader,)), ignored[-1].place, ended)
 
 
 def _campaign(facts: ClusterFacts, asked: Election, last: Place, ended: Place | None) -> Finding:
