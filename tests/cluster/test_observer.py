@@ -7,6 +7,7 @@ import json
 import pytest
 
 from raft_dissect import analyze
+from tests.drills.stored import diagnosed
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
@@ -16,6 +17,10 @@ OBSERVER = TEST_DATA / "observer"
 def missing_at_any_time(name, *options):
     events = map(json.loads, run("events", "--json", *options, str(OBSERVER / name)).out.splitlines())
     return [event["server"] for event in events if event["event"] == "server_missing"]
+
+
+def alarms(name):
+    return {finding.kind for finding in analyze(OBSERVER / name).findings if finding.severity != "note"}
 
 
 @pytest.mark.parametrize(
@@ -133,3 +138,39 @@ def test_a_server_that_has_lost_contact_with_all_peers_does_not_report_a_healthy
 def test_health_names_an_address_that_may_be_that_of_a_vanished_member():
     (capture,) = (TEST_DATA / "drills").glob("12051-*/at3.wire.late.*")
     assert "if a member uses 10.77.0.2, check" in run("health", str(capture)).out
+
+
+@pytest.mark.parametrize("name", ["mtu.process.pcapng.xz", "mtu-late.process.pcapng.xz"])
+def test_a_leader_that_keeps_its_other_follower_is_not_unresponsive(name):
+    """Large packets from leader fd77::3 do not reach fd77::1. Follower fd77::2 refuses all its pre-votes."""
+    assert missing_at_any_time(name) == []
+    assert alarms(name) == {"peers_down"}
+
+
+def test_a_follower_whose_vote_requests_only_its_leader_ignores_has_a_finding():
+    """Large packets from leader 10.77.0.2 do not reach 10.77.0.1, but the leader keeps serving that host's clients."""
+    output = diagnosed(15121, "at1.process+wire.whole")
+    assert [(finding["kind"], finding["ended"]) for finding in output.alarms] == [("peers_down", None)]
+    assert "server_missing" not in [event["event"] for event in output.events]
+
+
+def test_a_peer_that_falls_silent_a_second_later_does_not_clear_the_observer():
+    """Leader fd77::1 is partitioned from fd77::2 first, and then from fd77::3."""
+    assert alarms("partitioned-leader.process.pcapng.xz") == {"peers_down"}
+
+
+def test_the_first_messages_after_a_partition_do_not_make_their_sender_unresponsive():
+    """Stand-by fd77::1 was partitioned from leader fd77::2 until the last seconds of the capture."""
+    assert missing_at_any_time("partition-ends.process.pcapng.xz") == []
+
+
+def test_retransmitted_heartbeats_alone_show_no_leader():
+    """Both followers lost their links 15 s earlier. The capture is one segment to each, with four heartbeats."""
+    assert json.loads(run("health", "--json", str(OBSERVER / "queued-heartbeats.wire.pcap.xz")).out)["leader"] is None
+
+
+def test_without_a_member_list_a_leader_mentions_an_address_that_it_cannot_resolve():
+    """Member 10.77.0.2 lost its link 130 s before the capture, and has been demoted."""
+    (note,) = analyze(OBSERVER / "vanished-spare.wire.pcap.xz").root_causes
+    assert note.kind == "unresolved_address"
+    assert "10.77.0.2" in note.text

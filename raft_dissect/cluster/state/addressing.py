@@ -319,7 +319,8 @@ class _Address:
     def _may_linger(self, failures: Sequence[Unreached], confirmed_ns: int) -> bool:
         """Whether the host's packets may come from the open sockets of a removed IPv6 address."""
         evidence = self._evidence
-        if ":" not in self._host or not any(lost.alive or self._is_active(self._host, lost.place) for lost in failures):
+        active = (lost.alive or self._is_active(self._host, lost.place) for lost in failures)
+        if not (":" in self._host and evidence.sees_tcp and any(active)):
             return False
         others = (host for claim in self._claims[-1:] for host in evidence.hosts_at(claim.mac) if host != self._host)
         firsts = (

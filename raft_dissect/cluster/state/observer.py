@@ -150,7 +150,7 @@ class Observers:
     """The servers that made the attempts. They are suspects too, until a witness clears them."""
 
     def __init__(self, outages: Sequence[Outage], facts: ClusterFacts, evidence: Evidence) -> None:
-        self._rebound, self._evidence = facts.rebindings, evidence
+        self._rebound, self._elections, self._evidence = facts.rebindings, facts.elections, evidence
         self._unreachable = {view.server for view in facts.hosts if is_unreachable(facts, view)}
         self._singled_out = {name for view in facts.hosts for name in singled_out(facts, view)}
         self._outages: dict[ServerName, dict[ServerName, list[Outage]]] = {}
@@ -294,6 +294,8 @@ class Observers:
         )
         # After an outage at the observer, new client connections work long before the peers' Raft connections do.
         needs_raft = "raft unanswered" in episode.attempts and not is_delivered
+        if needs_raft and self._is_left_out(observer, episode):
+            return False
         if any(self._witnesses(observer, *found, episode, tested) for found in self._inbound(observer, needs_raft)):
             return True
         if not is_delivered or self._may_have_moved(observer, episode):
@@ -304,6 +306,17 @@ class Observers:
         return any(connection.is_established and connection.is_acknowledged for connection in held) or bool(
             evidence.raft_from(name, observer).within(first_ns - evidence.timing.campaign_ns, last_ns)
         )
+
+    def _is_left_out(self, observer: ServerName, episode: Episode) -> bool:
+        """Whether the voters that respond still have a leader, whose messages do not reach the observer.
+
+        Without a leader, they would grant the observer's vote requests, or send their own. The rounds soon after the
+        episode count too, because a poll may have no older ones.
+        """
+        period = range(episode.begun.time_ns, (episode.ended or self._evidence.end).time_ns + thresholds.RECENT_NS)
+        rounds = [found for found in self._elections if found.place.time_ns in period]
+        is_alone = all(found.candidate == observer and not found.granted for found in rounds)
+        return is_alone and any(found.refused for found in rounds)
 
     def _has_link(self, episode: Episode, failing: Sequence[Outage], tested: _Period) -> bool:
         """Whether a third host responded while TCP failed, which needs no listener on the observer's side."""
@@ -338,7 +351,9 @@ class Observers:
         """
         first_ns, last_ns = tested
         period = first_ns - thresholds.RETRY_NS, last_ns
-        if not self._evidence.sees_tcp and self._is_erratic(observer, peer, signs, tested):
+        if not self._evidence.sees_tcp and (
+            self._is_erratic(observer, peer, signs, tested) or self._falls_silent_too(observer, peer, first_ns)
+        ):
             return False
         outages = self._failing(peer, observer, period)
         # For Raft, only the direction of the responses matters. A failed system call does not show which one failed.
@@ -370,6 +385,18 @@ class Observers:
             until and requests.within(since.time_ns + wait_ns if since else 0, until.time_ns - wait_ns)
             for since, until in evidence.raft_from(peer, observer).gaps(first_ns, last_ns)
         )
+
+    def _falls_silent_too(self, observer: ServerName, peer: ServerName, first_ns: int) -> bool:
+        """Whether a peer stopped responding just after `first_ns`. One fault does not cut all connections at once."""
+        evidence = self._evidence
+        gap = evidence.raft_from(peer, observer).gap_at(first_ns + evidence.timing.following_ns)
+        if gap is None or gap.since is None:
+            return False
+        period = (
+            gap.since.time_ns + thresholds.IN_FLIGHT_NS,
+            (gap.until or evidence.end).time_ns - thresholds.JUST_NOW_NS,
+        )
+        return evidence.raft_from(observer, peer).within(*period) is not None
 
     def _may_have_moved(self, observer: ServerName, episode: Episode) -> bool:
         """Whether the packets of other hosts may be going to a second address of the observer, which no member knows.
