@@ -1,20 +1,27 @@
 """Faults on real clusters, as seen from one member: the cause is named, and nothing false is reported."""
 
+import random
+
 import pytest
 
+from tests.drills.commands import COMMANDS
 from tests.drills.judging import judge_view
 from tests.drills.stored import diagnosed
 from tests.drills.truth import Truth
+from tests.support.effort import EVERY
 from tests.support.paths import TEST_DATA
 
 TRUTHS = {folder: Truth.load(folder) for folder in sorted((TEST_DATA / "drills").iterdir())}
 VIEWS = {f"{folder.name}.{view.name}": (folder, view) for folder, truth in TRUTHS.items() for view in truth.views}
+EVENTS_SHARE = 0.25
 
 
 @pytest.mark.parametrize("name", VIEWS)
 def test_report_health_and_events_agree_with_the_injected_fault(name):
+    """`events` takes three quarters of the time, so only thorough runs have it for every view."""
     folder, view = VIEWS[name]
-    _, failure = judge_view(folder, TRUTHS[folder], view)
+    is_sampled = EVERY or random.Random(name).random() < EVENTS_SHARE
+    _, failure = judge_view(folder, TRUTHS[folder], view, commands=COMMANDS if is_sampled else ("report", "health"))
     assert failure == ""
 
 

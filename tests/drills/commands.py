@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from pathlib import Path
 
+COMMANDS = ("report", "health", "events")
 _FAILURES = (2, 70)
 """The exit codes for wrong usage and for an internal error."""
 
@@ -35,10 +36,10 @@ def resolving(hosts: Mapping[str, str]) -> AbstractContextManager[object]:
     return patch.object(socket, "getaddrinfo", resolve)
 
 
-def diagnose(capture: Path, options: Sequence[str] = ()) -> Output:
+def diagnose(capture: Path, options: Sequence[str] = (), commands: Sequence[str] = COMMANDS) -> Output:
     """A command that prints nothing, as for a capture without Raft traffic, makes no statement."""
     printed, crashes = {}, []
-    for command in ("report", "health", "events"):
+    for command in commands:
         try:
             printed[command] = _run([command, "--json", *options, str(capture)])
         except Exception as error:  # older releases let their exceptions through

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from tests.drills.commands import diagnose, resolving
+from tests.drills.commands import COMMANDS, diagnose, resolving
 from tests.drills.scene import Scene
 from tests.drills.score import Judged, passes, tables
 from tests.drills.truth import FILE_NAME, Truth
@@ -57,14 +57,20 @@ def judge_all(
 
 
 def judge_view(
-    recording: Path, truth: Truth, view: View, *, keep: Path | None = None, with_members: bool = False
+    recording: Path,
+    truth: Truth,
+    view: View,
+    *,
+    keep: Path | None = None,
+    with_members: bool = False,
+    commands: Sequence[str] = COMMANDS,
 ) -> tuple[Verdict, str]:
     """The verdict on a view, and a line that describes the failure if there is one."""
     member_list = view.member_list or (truth.member_list if with_members else "")
     hosts = {member.dns_name: member.host for member in truth.members if member.dns_name}
     with tempfile.TemporaryDirectory() as scratch, resolving(hosts):
         capture, last_packet = extract(recording, view, Path(scratch))
-        output = diagnose(capture, ["--members", str(recording / member_list)] if member_list else [])
+        output = diagnose(capture, ["--members", str(recording / member_list)] if member_list else [], commands)
         verdict = judge(Scene(truth, view, last_packet), output)
         if not verdict.missed and not verdict.false:
             return verdict, ""
