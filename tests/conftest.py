@@ -20,7 +20,7 @@ from tests.support.tiers import SlowListWriter, quick_tier, slow_tests
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
 
-settings.register_profile("sample", deadline=None, derandomize=True)
+settings.register_profile("sample", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
 settings.register_profile("every", deadline=None, max_examples=3000, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("every" if EVERY else "sample")
 
