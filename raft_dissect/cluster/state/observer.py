@@ -259,11 +259,13 @@ class Observers:
     def _until_reached(self, episode: Episode, rebound: Sequence[Rebinding]) -> Episode:
         """Reopen an episode that ended only because the server sends from a new address, which nobody dials."""
         evidence, name = self._evidence, episode.server
-        has_left = any(found.server == name and found.successor and not found.is_over for found in rebound)
-        if episode.ended is None or not has_left:
+        left = [found for found in rebound if found.server == name and found.successor and not found.is_over]
+        if episode.ended is None or not left:
             return episode
+        # A traced leader writes its responses to the vacant address, which reaches nobody.
+        is_vacant = any(found.is_proven and found.new_host for found in left)
         is_reached = evidence.reached(name).first_from(episode.ended.time_ns - thresholds.TOGETHER_NS)
-        return episode if is_reached else episode._replace(ended=None)
+        return episode if is_reached and not is_vacant else episode._replace(ended=None)
 
     def _tested(self, episode: Episode, observers: Collection[ServerName], failing: Sequence[Outage]) -> Episode:
         """Look for a witness at the time of the attempts; `failing` are the outages towards the server."""
