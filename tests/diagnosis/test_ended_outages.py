@@ -133,3 +133,15 @@ def test_an_exit_that_only_two_refusals_show_stays_after_the_restart():
     """The former leader is in a restart loop. The capturing member tries it during two of its outages."""
     findings = analyze(TEST_DATA / "reported" / "exit-refused-twice.pcap.xz").findings
     assert [len(finding.evidence) for finding in findings if finding.kind == "server_restarted"] == [2]
+
+
+def test_a_follower_that_never_responds_stays_unresponsive_when_it_requests_votes():
+    """Large packets do not reach it. Its vote requests are 16 s apart, and the traced leader reconnects after 30 s."""
+    (finding,) = diagnosed(46559, "at3.process.late").alarms
+    assert (finding["kind"], finding["ended"]) == ("server_unresponsive", None)
+
+
+def test_a_vote_response_to_a_vacant_address_ends_no_outage():
+    """The follower has moved to fd77::101. The traced leader writes its response to the socket for fd77::1."""
+    findings = diagnosed(46457, "at2.process+wire.whole").findings
+    assert [finding["ended"] for finding in findings if finding["kind"] == "server_unresponsive"] == [None]

@@ -430,15 +430,13 @@ class _Server:
         The server may serve its clients all along, and a leader whose socket is full sends no second request.
         """
         evidence, name, leadership = self._evidence, self._name, self._facts.current_leader
-        if (
-            leadership is None
-            or not any(map(evidence.is_traced, (leadership.leader, name)))
-            or self._raft.first_from(0)
-        ):
+        if leadership is None or not any(map(evidence.is_traced, (leadership.leader, name))):
             return
         first = evidence.raft_from(leadership.leader, name).first_from(leadership.first.time_ns)
+        if first is None or self._may_have_responded(leadership.leader, first):
+            return
         would_show = self._response_would_show(leadership.leader, is_unfiltered=evidence.is_traced(name))
-        if first is None or not would_show or self._sends_unread(leadership.leader):
+        if not would_show:
             return
         until = self._connected_until(leadership.leader) or first
         is_watched = self._end.time_ns - until.time_ns <= self._timing.reconnect_ns
@@ -447,6 +445,17 @@ class _Server:
         )
         if self._is_overdue(leadership.leader, until) and not self.may_respond(episode):
             yield episode.observing("host answered") if evidence.is_traced(name) else episode
+
+    def _may_have_responded(self, leader: ServerName, asked: Place) -> bool:
+        """Whether the server sent anything but vote requests. If those came first, `asked` may be a mere response."""
+        first, slack_ns = self._raft.first_from(0), thresholds.IN_FLIGHT_NS
+        if first is None:
+            return self._sends_unread(leader)
+        if first.time_ns - asked.time_ns < self._timing.following_ns or self._raft.sustained_from(0, slack_ns):
+            return True
+        rounds = [found.place.time_ns for found in self._facts.elections if found.candidate == self._name]
+        sent = self._raft.starts(0, self._end.time_ns)
+        return any(all(abs(place.time_ns - time_ns) > slack_ns for time_ns in rounds) for place in sent)
 
     def _sends_unread(self, leader: ServerName) -> bool:
         """Whether the server sends one-way traffic, which may be responses that the trace could not match."""
@@ -463,12 +472,13 @@ class _Server:
 
     def _is_overdue(self, leader: ServerName, until: Place) -> bool:
         """Whether a request was complete, or had stalled, long before `until`. A snapshot may take longer."""
-        facts, due_ns = self._facts, until.time_ns - max(thresholds.RETRY_NS, self._timing.hung_ns)
+        facts, wait_ns = self._facts, max(thresholds.RETRY_NS, self._timing.hung_ns)
         if any(snapshot.follower == self._name for snapshot in facts.snapshots):
             return False
         requests = (pair.place for pair in facts.replication if (pair.leader, pair.follower) == (leader, self._name))
-        has_stalled = self._evidence.raft_from(leader, self._name).first_from(due_ns) is None
-        return has_stalled or any(place.time_ns <= due_ns for place in requests)
+        pauses = self._evidence.raft_from(leader, self._name).gaps(0, until.time_ns)
+        has_stalled = any(since and (ended or until).time_ns - since.time_ns > wait_ns for since, ended in pauses)
+        return has_stalled or any(place.time_ns <= until.time_ns - wait_ns for place in requests)
 
     def with_full_window(self) -> Iterator[Episode]:
         """Yield an episode if the server's TCP window is zero because it stopped reading before the capture began."""
