@@ -67,7 +67,10 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import MessageBatch
 
 _AWAITED_NS = 30_000_000_000
-"""Snapshots and transfers can stay undecided for this long, so a poll includes this much extra history."""
+"""Snapshots and transfers can stay undecided for this long, so a poll includes this much extra history.
+
+It also exceeds `RECENT_NS`, so that a poll has the elections of each silence that it judges again.
+"""
 
 _NO_ANSWER = ("unanswered", "unacknowledged")
 """Failures that prove nothing if the capture holds only one direction of each connection."""
@@ -280,7 +283,7 @@ class Analysis:
         unseen = self.leaders.unseen(self.replication.unrequested(since_ns))
         leaderships = self.leaders.leaderships(leader_terms, unseen, end, since_ns)
         paths = self.paths.facts(end, since_ns, timed=counted)
-        elections = self.elections.elections(end, self.paths, since_ns)
+        elections = self.elections.elections(end, self.paths, awaited_ns if concludes else since_ns)
         traffic = self.flows.traffic(counted=True) if counted else ()
         progresses = self.replication.progresses()
         unproven = [failure for failure in unreached if failure.kind in _NO_ANSWER] if self.paths.are_one_way else []

@@ -44,3 +44,9 @@ def test_a_member_has_no_address_conflict_with_itself():
 def test_a_candidate_without_responses_is_not_told_to_capture_both_directions():
     """Another host has its address. The capture holds the peers' ACKs."""
     assert "capture on another server" in str(diagnosed(35137, "at1.process+wire.late").health)
+
+
+def test_the_early_vote_requests_of_a_long_outage_never_count_as_a_return():
+    """A firewall drops the packets to server 2 throughout. It requests votes seven times."""
+    events = [event["event"] for event in diagnosed(46409, "at1.process+wire.late").events]
+    assert (events.count("server_missing"), events.count("server_back")) == (1, 0)

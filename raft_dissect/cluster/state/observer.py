@@ -312,10 +312,9 @@ class Observers:
     def _is_left_out(self, observer: ServerName, episode: Episode) -> bool:
         """Whether the voters that respond still have a leader, whose messages do not reach the observer.
 
-        Without a leader, they would grant the observer's vote requests, or send their own. The rounds soon after the
-        episode count too, because a poll may have no older ones.
+        Without a leader, they would grant the observer's vote requests, or send their own.
         """
-        period = range(episode.begun.time_ns, (episode.ended or self._evidence.end).time_ns + thresholds.RECENT_NS)
+        period = range(episode.begun.time_ns, (episode.ended or self._evidence.end).time_ns + 1)
         rounds = [found for found in self._elections if found.place.time_ns in period]
         is_alone = all(found.candidate == observer and not found.granted for found in rounds)
         return is_alone and any(found.refused for found in rounds)
