@@ -404,6 +404,14 @@ def test_a_former_spare_that_persists_its_backlog_is_not_hung() -> None:
     assert [kind for _, kind, _, _ in missing(facts(script, *acknowledged))] == ["unresponsive"]
 
 
+@pytest.mark.parametrize(("end", "kind"), [(15_800, "unresponsive"), (19_000, "hung")])
+def test_a_former_spare_is_hung_only_once_a_backlog_cannot_explain_its_silence(end: int, kind: str) -> None:
+    script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 10_000)
+    beat(beat(script, 10_000, 10_800, 2, 3), 10_800, end, 3)
+    acknowledged = [(time, numbered(TO_SERVER_2.ack(0), time)) for time in range(10_801, end, 500)]
+    assert [found[1] for found in missing(facts(script, *acknowledged))] == [kind]
+
+
 def test_a_server_that_is_still_starting_is_not_hung() -> None:
     """Server 2 accepts its leader's connection at 6 s, and has not responded when the capture ends at 12 s."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3).at(1000).kill(2), 1000, 6000)

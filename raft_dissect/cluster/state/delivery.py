@@ -61,8 +61,8 @@ class Delivery:
         if not evidence.packets(self._name).within(due_ns, max(due_ns + thresholds.IN_FLIGHT_NS, last_ns)):
             return episode
         is_delivered = is_stalled or (self._receives(begun, ended) and not self._may_be_in_backoff(begun, until))
-        episode = episode.observing("host answered")
-        return episode.observing("link answered") if is_delivered and not is_starting else episode
+        is_due = is_delivered and not is_starting and not self._may_have_backlog(begun, until)
+        return episode.observing("host answered", "link answered") if is_due else episode.observing("host answered")
 
     def has_idle_connection(self) -> bool:
         """Whether the server's connections to the capturing server are idle rather than blocked.
@@ -100,6 +100,17 @@ class Delivery:
             return False
         # A plaintext message proves that start-up had finished. An encrypted record may be only the handshake.
         return self._facts.estimated or not self._raft.within(started.time_ns, begun.time_ns)
+
+    def _may_have_backlog(self, begun: Place, until: Place) -> bool:
+        """Whether a short silence followed the leader's first requests after an outage or a promotion."""
+        evidence, pause_ns = self._evidence, self._timing.following_ns
+        leader = self._facts.acting_leader(begun.time_ns)
+        if leader is None or leader.leader == self._name or until.time_ns - begun.time_ns >= thresholds.RETRY_NS:
+            return False
+        requests = evidence.raft_from(leader.leader, self._name)
+        first = requests.first_from(begun.time_ns - pause_ns) or begun
+        before = first.time_ns - pause_ns, first.time_ns - thresholds.IN_FLIGHT_NS
+        return evidence.packets_of_others(()).last_until(before[0]) is not None and not requests.within(*before)
 
     def _may_have_exited(self, begun: Place, until: Place) -> bool:
         """Whether the server closed a Raft connection early in a silence, which a hung process cannot do."""

@@ -90,21 +90,11 @@ class _Server:
             episode = self._delivery.episode(silence.place, begun, ended, asked=begun)
             if "link answered" in episode.attempts and (woken := self._woken(silence)):
                 episode = episode._replace(ended=min(woken, ended or woken))  # a hung process requests no votes
-            if ended and self._may_be_reconnecting(sending, begun, ended):
-                episode = episode._replace(attempts=episode.attempts - {"link answered"})
             yield episode
 
     def _woken(self, silence: Silence) -> Place | None:
         """Return a silent follower's next message, which may be a vote request."""
         return silence.ended if self._facts.estimated else self._raft.first_from(silence.place.time_ns + 1)
-
-    def _may_be_reconnecting(self, requests: LifeSigns, begun: Place, ended: Place) -> bool:
-        """Whether a short silence followed the first requests after an outage or a promotion, and so a backlog."""
-        pause_ns = self._timing.following_ns
-        first = requests.first_from(begun.time_ns - pause_ns) or begun
-        before = first.time_ns - pause_ns, first.time_ns - thresholds.IN_FLIGHT_NS
-        was_capturing = self._evidence.packets_of_others(()).last_until(before[0]) is not None
-        return was_capturing and not requests.within(*before) and ended.time_ns - begun.time_ns < thresholds.RETRY_NS
 
     def as_former_leader(self) -> Iterator[Episode]:
         """Yield the periods in which a leader stopped sending heartbeats and responded to no candidate or client."""
