@@ -34,6 +34,14 @@ def absence_ns(absence: Absence, facts: ClusterFacts) -> int:
     return max(2 * following_ns, thresholds.LOSSY_STALL_NS * _may_be_packet_loss(absence, facts))
 
 
+def hindsight_ns(absence: Absence) -> int:
+    """Return how long ago an absence must have ended, if it was not certain while it lasted.
+
+    Only the traffic after a stall shows whether the link loses packets at random, and so was never blocked.
+    """
+    return thresholds.RETRY_NS if absence.kind == "cut_off" else 0
+
+
 def return_ns(absence: Absence, facts: ClusterFacts) -> int:
     """Return how long a server must have been back.
 

@@ -290,6 +290,8 @@ def _places(server: ServerFact) -> set[str]:
 
 def _is_confirmed(absence: Absence, facts: ClusterFacts, horizon: Horizon) -> bool:
     ended = absence.ended
+    if ended and not horizon.is_last and horizon.now_ns < ended.time_ns + confirmation.hindsight_ns(absence):
+        return False
     lasted_ns = horizon.silence(absence.place) if ended is None else ended.time_ns - absence.begun.time_ns
     return lasted_ns >= confirmation.absence_ns(absence, facts)
 

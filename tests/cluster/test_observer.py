@@ -174,3 +174,8 @@ def test_without_a_member_list_a_leader_mentions_an_address_that_it_cannot_resol
     (note,) = analyze(OBSERVER / "vanished-spare.wire.pcap.xz").root_causes
     assert note.kind == "unresolved_address"
     assert "10.77.0.2" in note.text
+
+
+def test_a_stall_on_the_observers_lossy_link_does_not_cut_off_its_leader():
+    """10.77.0.3 loses packets at random. The leader's connection to it takes 9 s, before the loss is measurable."""
+    assert missing_at_any_time("stall-before-loss.wire.pcap.xz") == []
