@@ -50,3 +50,8 @@ def test_the_early_vote_requests_of_a_long_outage_never_count_as_a_return():
     """A firewall drops the packets to server 2 throughout. It requests votes seven times."""
     events = [event["event"] for event in diagnosed(46409, "at1.process+wire.late").events]
     assert (events.count("server_missing"), events.count("server_back")) == (1, 0)
+
+
+def test_the_mac_address_of_a_router_shows_no_address_conflict():
+    """Each member sends through a NAT router, and gets the responses directly. The leader is killed."""
+    assert "address_conflict" not in [event.get("kind") for event in diagnosed(47008, "at2.wire.whole").events]

@@ -61,8 +61,29 @@ class _Address:
 
     def taken(self) -> Rebinding | None:
         """Return the period in which the MAC addresses suggest that another host has the address."""
-        candidates = (self._new_mac(), self._two_macs(), self._peer_mac()) if self._claims else ()
+        if not self._claims:
+            return None
+        candidates = [self._new_mac(), *(() if self._is_routed() else (self._two_macs(), self._peer_mac()))]
         return max(filter(None, candidates), key=lambda found: found.is_proven, default=None)
+
+    def _is_routed(self) -> bool:
+        """Whether packets for the address go to a router, whose MAC address says nothing about who holds it.
+
+        That shows if the same MAC address has led to the server all along, to two other members, or to one that sends
+        from another. Responses may bypass the router.
+        """
+        evidence, mac = self._evidence, self._claims[-1].mac
+        if not _changes(self._claims) and self._has_worked_since(self._claims[0].place):
+            return True
+        listeners = {listener for _, listener, _ in evidence.contacts} - {self._name}
+        hosts = {host: name for name in listeners for host in evidence.hosts(name)}
+        behind = [host for host in hosts if any(claim.mac == mac for claim in evidence.claims(host)[-1:])]
+        sources = (claim.mac for host in behind for claim in evidence.source_claims(host)[-1:])
+        return len({hosts[host] for host in behind}) > 1 or any(source != mac for source in sources)
+
+    def _has_worked_since(self, claimed: Place) -> bool:
+        working = self._working_from(claimed.time_ns)
+        return working is not None and all(working < failure.place for failure in self._failures[:1])
 
     def _new_mac(self) -> Rebinding | None:
         """A change of the MAC address is harmless if the server keeps working, or if it had exited before."""
