@@ -82,8 +82,11 @@ class _Address:
         return len({hosts[host] for host in behind}) > 1 or any(source != mac for source in sources)
 
     def _has_worked_since(self, claimed: Place) -> bool:
-        working = self._working_from(claimed.time_ns)
-        return working is not None and all(working < failure.place for failure in self._failures[:1])
+        """Whether the host acknowledged steady Raft traffic before any failure. Its own may come from behind NAT."""
+        flows = self._evidence.raft_to(self._name), self._evidence.packets_from(self._host)
+        starts = [flow.sustained_from(claimed.time_ns, thresholds.BLOCKED_NS) for flow in flows]
+        failed = self._failures[0].place if self._failures else self._evidence.end
+        return all(start and start.time_ns + thresholds.BLOCKED_NS <= failed.time_ns for start in starts)
 
     def _new_mac(self) -> Rebinding | None:
         """A change of the MAC address is harmless if the server keeps working, or if it had exited before."""

@@ -152,7 +152,8 @@ class EncryptedTraffic:
 def _has_answered_leader(links: list[EncryptedLink]) -> bool:
     responding = (link for link in links if link.responses.last_ns)
     answered = {(link.receiver.host, host) for link in responding for host in link.candidates or [link.sender]}
-    return any((link.sender, link.receiver.host) in answered and link.leading() for link in links)
+    asking = (link for link in links if link.leading())
+    return any((host, link.receiver.host) in answered for link in asking for host in link.candidates or [link.sender])
 
 
 def _bound(known: dict[ObservedConnection, _T]) -> None:
