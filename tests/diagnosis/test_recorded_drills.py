@@ -55,3 +55,7 @@ def test_the_early_vote_requests_of_a_long_outage_never_count_as_a_return():
 def test_the_mac_address_of_a_router_shows_no_address_conflict():
     """Each member sends through a NAT router, and gets the responses directly. The leader is killed."""
     assert "address_conflict" not in [event.get("kind") for event in diagnosed(47008, "at2.wire.whole").events]
+
+
+def test_the_responses_of_others_behind_nat_do_not_bring_a_hung_leader_back():
+    assert "server_back" not in [event["event"] for event in diagnosed(47002, "at3.wire.whole").events]

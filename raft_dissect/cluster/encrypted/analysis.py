@@ -161,13 +161,14 @@ class EncryptedAnalysis:
     def _responses(self, host: str, evidence: Evidence) -> LifeSigns:
         """Return the times at which a follower responded.
 
-        Responses from a shared NAT address count only if there is an active connection for every follower behind it.
+        Responses from a shared NAT address count only if it has an active connection for every follower that sends
+        from no address of its own. Just after an election, some of those are not its candidates yet.
         """
         links = [link for link in self._links if link.sender == host]
         shared = [link for link in self._links if host in link.candidates]
         recently_ns = evidence.end.time_ns - self._timing.following_ns
         in_use = sum(connection.sent.last_ns >= recently_ns for link in shared for connection in link.connections.open)
-        if in_use >= len({candidate for link in shared for candidate in link.candidates}):
+        if in_use >= len({link.receiver.host for link in self._links} - {link.sender for link in self._links}):
             links += shared
         return LifeSigns(
             (link.responses.timeline().joined(self._timing.pause_ns) for link in links), evidence.end.time_ns
