@@ -39,13 +39,12 @@ def referred_to_leader(report: Report, conditions: tuple[Condition, ...], local:
         return conditions
     (condition,) = conditions
     step = f"{'' if report.all_clusters[0].hosts else 'this server is a follower, so '}run this command on {host}"
-    return (
-        condition._replace(
-            next_step=joined("; ", (condition.next_step, step))
-            if condition.has_doubts or (condition.findings and not condition.remarks)
-            else step
-        ),
-    )
+    has_action = condition.has_doubts or _awaits_promotions(condition) or (condition.findings and not condition.remarks)
+    return (condition._replace(next_step=joined("; ", (condition.next_step, step)) if has_action else step),)
+
+
+def _awaits_promotions(condition: Condition) -> bool:
+    return condition.members is not None and condition.members.awaits_promotions
 
 
 def sees_all_it_can(
@@ -58,9 +57,7 @@ def sees_all_it_can(
     views = [view for facts in report.all_clusters if not facts.leaders for view in facts.hosts if view.facts.process]
     is_idle = any(view.is_spare or not view.accepts_connections for view in views)
     # A member that is not promoted may see the leader's failed attempts to reach it.
-    awaits_promotion = any(
-        found.members and len(found.members.voters) == 1 < len(found.members.others) for found in conditions
-    )
+    awaits_promotion = any(map(_awaits_promotions, conditions))
     owes_response = any(not pair.responded for facts in report.all_clusters for pair in facts.replication)
     if local is None or awaits_promotion or owes_response:
         return False

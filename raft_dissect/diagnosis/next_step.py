@@ -142,15 +142,20 @@ def _is_remark(finding: Finding, health: Health) -> bool:
 
 
 def _towards_a_quorum(members: Quorum, direct: Sequence[Finding]) -> Iterator[Step]:
-    """Yield the direct findings that say more than that a peer is missing, and the voters to bring back."""
+    """Yield the direct findings that say more than that a voter is missing, and the voters to bring back.
+
+    Missing stand-bys and spares come last, because their return restores no quorum.
+    """
     missing = {absence.server for absence in members.missing}
     stopped = {finding.servers[0] for finding in direct if finding.kind == "not_running"}
-    for finding in direct:
-        is_plain = KINDS[finding.kind].subject == "absence" and finding.severity == "warning"
-        if not is_plain or finding.servers[0] not in missing - stopped:
+    plain = [found for found in direct if KINDS[found.kind].subject == "absence" and found.severity == "warning"]
+    others = [finding for finding in plain if finding.servers[0] in {*members.others} - stopped]
+    for finding in (finding for finding in direct if finding not in others):
+        if finding not in plain or finding.servers[0] not in missing - stopped:
             yield Step(finding.summary, finding.action, is_direct=True)
     if missing - stopped:
         yield Step("", bring_back(members))
+    yield from (step._replace(is_direct=True) for step in _grouped(others))
 
 
 def _inferred_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> tuple[Step, ...]:

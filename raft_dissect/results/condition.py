@@ -327,7 +327,7 @@ def _unsure(
             return known._replace(reason=joined(", but ", (subject, note.summary)), next_step=note.action)
         reason = _why_followers_are_unknown(facts, leader, found.members)
         return known._replace(reason=reason, next_step=capture_at(facts, found))
-    is_promoting = bool(facts.hosts) and len(found.members.voters) == 1 < len(found.members.others)
+    is_promoting = bool(facts.hosts) and found.members.awaits_promotions
     if is_promoting and facts.write_doubt is None and found.state != "unknown":
         return _without_promotions(known, found.members)
     known = known._replace(remarks=(*known.remarks, *clues(facts, findings)))
@@ -348,9 +348,8 @@ def _unsure(
 
 
 def _without_promotions(known: Condition, members: Quorum) -> Condition:
-    """Describe three or more members with one voter. dqlite's products promote two more as soon as they can."""
     fault = f"only 1 of the {1 + len(members.others)} members is a voter"
-    action = "check that the leader can reach the others, and that they are promoted within a minute"
+    action = f"check that the leader can reach {servers(members.others)}, and promotes two within a minute"
     if not known.remarks:
         return known._replace(state="unknown", reason=fault, next_step=action)
     return known._replace(state="degraded", faults=(fault,), next_step=f"{fault}: {action}")

@@ -6,12 +6,15 @@ import time
 
 import pytest
 
+from raft_dissect import analyze
 from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.capture.processes.conversations import Conversations
 from raft_dissect.capture.processes.finding import Ends
 from raft_dissect.capture.processes.packets import Packets
 from raft_dissect.capture.processes.program import ExistingSocket, Kind, SocketEvent
+from raft_dissect.commands.referral import referred_to_leader
 from raft_dissect.host.lxd_records import with_lxd_records
+from raft_dissect.results.condition import conditions
 from raft_dissect.values import Member, Place, ProcessEvent
 from raft_dissect.values.host import HostFacts, NodeRecord, ServerProcess
 from tests.support.build.heartbeats import beat, heartbeats
@@ -205,3 +208,18 @@ def test_the_records_of_lxd_show_a_fault_on_any_member(tmp_path, at, third, idle
     assert line.startswith(state or ("healthy" if at == 1 else "unknown"))
     assert expected in line
     assert state or not health(file)["findings"]
+
+
+def test_a_spare_that_is_never_promoted_keeps_its_next_step_when_referred_to_the_leader():
+    """The inspected member, 192.168.64.3, is behind NAT. It can connect to its peers, but they cannot reach it."""
+    report = analyze(SERVICES / "spare-behind-nat.pcapng.xz")
+    (found,) = referred_to_leader(report, conditions(report), local=None)
+    assert "can reach servers 10.88.0.12 and 192.168.64.3" in found.next_step
+    assert found.next_step.endswith("run this command on 10.88.0.11")
+
+
+def test_without_a_quorum_the_voters_come_first_and_the_stand_bys_share_one_clause():
+    """Only voter 10.88.0.12 runs. The other voters are .11 and .13, and the stand-bys are .14 to .16."""
+    step = health(SERVICES / "one-of-six-started.pcapng.xz")["next_step"]
+    assert step.startswith("start server 10.88.0.11 or 10.88.0.13; ")
+    assert step.count("refuses connections") == 1

@@ -62,6 +62,11 @@ class Quorum(NamedTuple):
         return max(self.needed - len(self.voters) + len(self.missing), 0) if self.voters else 0
 
     @property
+    def awaits_promotions(self) -> bool:
+        """Whether three or more members have only one voter, which dqlite's products correct as soon as they can."""
+        return len(self.voters) == 1 < len(self.others)
+
+    @property
     def needs_lagging(self) -> bool:
         """Whether no entry can be committed until a lagging voter has it."""
         return 0 <= self.surplus_voters < len(self.behind)
