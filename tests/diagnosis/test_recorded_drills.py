@@ -59,3 +59,9 @@ def test_the_mac_address_of_a_router_shows_no_address_conflict():
 
 def test_the_responses_of_others_behind_nat_do_not_bring_a_hung_leader_back():
     assert "server_back" not in [event["event"] for event in diagnosed(47002, "at3.wire.whole").events]
+
+
+def test_a_hung_server_is_not_excused_by_a_backlog_that_no_leader_was_seen_to_send():
+    """The capture is at a follower, and begins after the former leader hung."""
+    events = diagnosed(46109, "at3.wire.late").events
+    assert [event["kind"] for event in events if event["event"] == "server_missing"] == ["hung"]

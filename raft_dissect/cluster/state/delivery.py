@@ -108,7 +108,8 @@ class Delivery:
         if leader is None or leader.leader == self._name or until.time_ns - begun.time_ns >= thresholds.RETRY_NS:
             return False
         requests = evidence.raft_from(leader.leader, self._name)
-        first = requests.first_from(begun.time_ns - pause_ns) or begun
+        if (first := requests.within(begun.time_ns - pause_ns, begun.time_ns + pause_ns)) is None:
+            return False
         before = first.time_ns - pause_ns, first.time_ns - thresholds.IN_FLIGHT_NS
         return evidence.packets_of_others(()).last_until(before[0]) is not None and not requests.within(*before)
 
