@@ -212,21 +212,22 @@ class Inspection(NamedTuple):
     restored: tuple[HostFacts, Place] | None = None
     """If routes were missing earlier: the last facts that showed it, and when the routes were back."""
     reopened: tuple[tuple[str, Place], ...] = ()
-    """The addresses that refused an earlier probe, and since when they have responded."""
+    """The addresses that refused an earlier probe, and when they first responded after their last refusal."""
     paused: Place | None = None
     """The last earlier inspection that found the process stopped or frozen."""
+    refusing: frozenset[str] = frozenset()
+    """The addresses that refused an earlier probe, and have not responded since."""
 
     def followed_by(self, facts: HostFacts, place: Place) -> Inspection:
         """Return the next inspection of the same host."""
         restored = (self.facts, place) if self.facts.unrouted and not facts.unrouted else self.restored
-        refused = {probe.address: place for probe in self.facts.probes or () if probe.outcome == "refused"}
-        since = dict(self.reopened) | refused
-        responding = (probe.address for probe in facts.probes or () if probe.outcome == "responded")
-        reopened = tuple((address, since[address]) for address in responding if address in since)
+        refused = self.refusing | {probe.address for probe in self.facts.probes or () if probe.outcome == "refused"}
+        back = {p.address: place for p in facts.probes or () if p.outcome == "responded" and p.address in refused}
+        reopened = tuple((dict(self.reopened) | back).items())
         paused = self.place if self.facts.process and self.facts.process.is_paused else self.paused
         if not facts.records:  # other writes have displaced the last heartbeat from the end of the log
             facts = facts._replace(heartbeat_overdue_seconds=self.facts.heartbeat_overdue_seconds)
-        return Inspection(facts, self.first, place, restored, reopened, paused)
+        return Inspection(facts, self.first, place, restored, reopened, paused, refused.difference(back))
 
 
 def newest_members(inspections: Iterable[Inspection]) -> tuple[Member, ...]:

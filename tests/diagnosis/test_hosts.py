@@ -494,6 +494,17 @@ def test_a_follower_remembers_that_a_peer_refused_an_earlier_probe(tmp_path, pee
     assert conditions(api.analyze(path))[0].has_doubts == has_doubts
 
 
+@pytest.mark.parametrize("outcomes", [("responded", None), ("timeout", "responded")], ids=["no result", "timeout"])
+def test_a_refusal_is_remembered_across_a_probe_without_a_response(tmp_path, outcomes):
+    """A server in a restart loop can exit in the middle of a probe."""
+    looks = [host(2, probes={3: outcome or "responded"}) for outcome in ("refused", *outcomes)]
+    if outcomes[-1] is None:
+        looks[-1] = looks[-1]._replace(probes=looks[-1].probes[:2])
+    path = tmp_path / "health.pcapng"
+    path.write_bytes(b"".join(pcapng_file([*map(inspected, looks[:2]), *FOLLOWING, inspected(looks[2], 10)], 1)))
+    assert "node3 refused connections during the check" in run("health", str(path)).out
+
+
 @pytest.mark.parametrize(("seconds", "is_firewall"), [(1, False), (6, True)])
 def test_refusals_show_a_firewall_only_if_a_later_inspection_finds_the_listener(tmp_path, seconds, is_firewall):
     packets, look = sent_at(*refused(2000, 3000, 4000, 5000)), inspected(host(2), seconds)

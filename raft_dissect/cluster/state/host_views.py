@@ -64,7 +64,10 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
     young_seconds = age_ns / SECOND_NS if age_ns < STABLE_NS else None
     faulty, ended = (facts, None) if facts.unrouted or not inspection.restored else inspection.restored
     peers = tuple(name for address, name in names.items() if address in faulty.unrouted)
-    reopened = tuple((names[at], since) for at, since in inspection.reopened if names.get(at, own) != own)
+    failing = inspection.refusing | {probe.address for probe in facts.probes or () if probe.outcome != "responded"}
+    reopened = tuple(
+        (names[at], since) for at, since in inspection.reopened if names.get(at, own) != own and at not in failing
+    )
     was_paused = inspection.paused is not None and end_ns - inspection.paused.time_ns < RECENT_NS
     view = HostView(own, facts, inspection.first, inspection.place, probes, reopened=reopened, was_paused=was_paused)
     return view._replace(young_seconds=young_seconds, missing_routes=MissingRoutes(peers, faulty.lacks_carrier, ended))
