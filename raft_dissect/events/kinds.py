@@ -172,7 +172,8 @@ KINDS: dict[str, Kind] = {
     "server_missing": Kind(
         "a server has been down for two seconds (ten if it was never seen alive), unreachable for seven, or otherwise "
         "missing for four, and longer with slow timers; a leader that hung for two seconds and was replaced is "
-        "reported when it resumes; in readable traffic, a hung follower is `follower_silent` instead",
+        "reported when it resumes, and a `cut_off` that shows only afterwards seven seconds later; in readable "
+        "traffic, a hung follower is `follower_silent` instead",
         _missing,
         "problem",
         topics=("logs", "network"),
