@@ -110,8 +110,16 @@ class Delivery:
         requests = evidence.raft_from(leader.leader, self._name)
         if (first := requests.within(begun.time_ns - pause_ns, begun.time_ns + pause_ns)) is None:
             return False
+        if self._was_up_to_date(leader.term):
+            return False
         before = first.time_ns - pause_ns, first.time_ns - thresholds.IN_FLIGHT_NS
         return evidence.packets_of_others(()).last_until(before[0]) is not None and not requests.within(*before)
+
+    def _was_up_to_date(self, term: int) -> bool:
+        """Whether the server voted for the leader of a term, and rejected none of its entries."""
+        name, facts = self._name, self._facts
+        has_voted = any(election.term == term and name in election.granted for election in facts.elections)
+        return has_voted and not any((found.follower, found.term) == (name, term) for found in facts.catch_ups)
 
     def _may_have_exited(self, begun: Place, until: Place) -> bool:
         """Whether the server closed a Raft connection early in a silence, which a hung process cannot do."""
