@@ -63,7 +63,8 @@ class _Address:
         """Return the period in which the MAC addresses suggest that another host has the address."""
         if not self._claims:
             return None
-        candidates = [self._new_mac(), *(() if self._is_routed() else (self._two_macs(), self._peer_mac()))]
+        foreign = self._two_macs(), self._peer_mac()
+        candidates = [self._new_mac(), *(foreign if any(foreign) and not self._is_routed() else ())]
         return max(filter(None, candidates), key=lambda found: found.is_proven, default=None)
 
     def _is_routed(self) -> bool:
