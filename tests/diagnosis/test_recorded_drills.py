@@ -65,3 +65,11 @@ def test_a_hung_server_is_not_excused_by_a_backlog_that_no_leader_was_seen_to_se
     """The capture is at a follower, and begins after the former leader hung."""
     events = diagnosed(46109, "at3.wire.late").events
     assert [event["kind"] for event in events if event["event"] == "server_missing"] == ["hung"]
+
+
+@pytest.mark.parametrize(("seed", "view"), [(46637, "at2.process.late"), (46757, "at3.process+wire.late")])
+def test_a_member_whose_own_outage_has_just_ended_blames_no_peer(seed, view):
+    """The capture begins as its link recovers. Some peers are still in TCP's backoff, while others respond."""
+    output = diagnosed(seed, view)
+    assert "server_missing" not in [event["event"] for event in output.events]
+    assert [finding["kind"] for finding in output.alarms] == ["peers_down"]

@@ -310,14 +310,22 @@ class Observers:
         )
 
     def _is_left_out(self, observer: ServerName, episode: Episode) -> bool:
-        """Whether the voters that respond still have a leader, whose messages do not reach the observer.
+        """Whether the other voters may still have a leader, whose messages do not reach the observer.
 
-        Without a leader, they would grant the observer's vote requests, or send their own.
+        Without a leader, they would grant the observer's vote requests, or send their own. If it campaigns from the
+        start of the capture, its own outage may just have ended, and each connection has its own backoff.
         """
-        period = range(episode.begun.time_ns, (episode.ended or self._evidence.end).time_ns + 1)
+        evidence, first_ns = self._evidence, episode.begun.time_ns
+        sent = evidence.raft_from(episode.server)
+        # A connection that recovers delivers the vote requests of the past.
+        back = min(filter(None, (episode.ended, sent.first_from(first_ns + thresholds.TOGETHER_NS))), default=None)
+        last_ns = back.time_ns - thresholds.IN_FLIGHT_NS if back else evidence.end.time_ns
+        period = range(first_ns - thresholds.IN_FLIGHT_NS, last_ns + 1)  # a round begins with its first request
         rounds = [found for found in self._elections if found.place.time_ns in period]
-        is_alone = all(found.candidate == observer and not found.granted for found in rounds)
-        return is_alone and any(found.refused for found in rounds)
+        if not rounds or any(found.candidate != observer or found.granted for found in rounds):
+            return False
+        is_early = last_ns - evidence.first_ns < thresholds.BACKOFF_NS and sent.last_until(first_ns) is None
+        return is_early or any(found.refused for found in rounds)
 
     def _has_link(self, episode: Episode, failing: Sequence[Outage], tested: _Period) -> bool:
         """Whether a third host responded while TCP failed, which needs no listener on the observer's side."""
