@@ -9,11 +9,13 @@ from raft_dissect.diagnosis.addresses import with_lost_leader
 from raft_dissect.diagnosis.findings import MAX_EVIDENCE, Advice, Description, Effect, Finding, last_end
 from raft_dissect.diagnosis.words import (
     FULL_SIZED_PING,
+    listed,
     quorum_impact,
     seconds_between,
     server,
     servers,
 )
+from raft_dissect.util.references import reference
 from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
@@ -159,7 +161,9 @@ def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
     proving = [fault for fault in faults if fault.kind == kind]
     receiver, senders = faults[0].receiver, tuple(dict.fromkeys(fault.sender for fault in proving))
     ended = last_end(faults)
-    link, span = f"from {servers(senders)} to {server(receiver)}", _span(facts, faults[0].place, ended)
+    is_translated = kind == "rejected" and not any(map(facts.server, senders))
+    source = listed([*map(reference, senders)]) if is_translated else servers(senders)
+    link, span = f"from {source} to {server(receiver)}", _span(facts, faults[0].place, ended)
     name, text, advice = _DESCRIBED[kind](proving, link, span)
     return Finding.of(
         severity="warning" if name == "firewall" else "problem",

@@ -73,3 +73,11 @@ def test_a_member_whose_own_outage_has_just_ended_blames_no_peer(seed, view):
     output = diagnosed(seed, view)
     assert "server_missing" not in [event["event"] for event in output.events]
     assert [finding["kind"] for finding in output.alarms] == ["peers_down"]
+
+
+def test_a_firewall_is_named_although_nat_hides_whom_it_rejects():
+    """The three followers send through 10.77.0.254, which is not a fifth member."""
+    output = diagnosed(47213, "at2.wire.whole")
+    (finding,) = output.alarms
+    assert "has rejected traffic from 10.77.0.254 to server 10.77.0.2" in finding["text"]
+    assert "10.77.0.254" not in str(output.health)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
@@ -23,10 +24,10 @@ from raft_dissect.util.addresses import split
 from raft_dissect.values import Endpoint, Place
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from raft_dissect.cluster.encrypted.discovery import EncryptedClusters
-    from raft_dissect.cluster.facts import Backlog, LeaderlessEnd, ServerName
+    from raft_dissect.cluster.facts import Backlog, LeaderlessEnd, ServerName, Unreached
     from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.observed.observations import Observations
     from raft_dissect.tls.estimates.links import EncryptedLink
@@ -94,7 +95,7 @@ class EncryptedAnalysis:
         evidence = self.evidence(end_ns)
         leaderships = self._prolonged(tuple(self._leaderships(end_ns)), evidence.end)
         tried = partial(self.directory.tried, self._observations)
-        unreached = self._clusters.reach.facts(tried)
+        unreached = self._unreached(tried)
         first_ns = self._observations.first_ns or min((lost.place.time_ns for lost in unreached), default=end_ns)
         gaps = list(_gaps(leaderships, Place(first_ns, 0), evidence.end))
         certain = [gap for gap in gaps if self._is_certain(gap, leaderships, evidence)]
@@ -114,6 +115,14 @@ class EncryptedAnalysis:
         )
         facts = with_estimated_writes(facts, evidence, self._links)
         return concluded(facts, evidence, gaps, self.inspected, since_ns)
+
+    def _unreached(self, tried: Callable[[str, int | None], ServerName | None]) -> tuple[Unreached, ...]:
+        """Return the failed attempts. A rejection shows its receiver's firewall, whichever member behind NAT sent."""
+        reach = self._clusters.reach
+        shared = {(link.sender, link.receiver.host) for link in self._links if link.candidates}
+        rejected = (lost for name in {to for _, to in shared} for lost in reach.rejected_by(name, tried))
+        found = (*reach.facts(tried), *(lost for lost in rejected if lost[:2] in shared))
+        return tuple(sorted(found, key=attrgetter("place")))
 
     @property
     def _timing(self) -> Timing:

@@ -169,7 +169,9 @@ def _participants(facts: ClusterFacts) -> tuple[ServerName, ...]:
     addressed |= {absence.server for absence in facts.absences}
     tried = {failure.receiver for failure in facts.unreached}  # missing servers, or a moved server's old address
     addressed |= {pair.follower for pair in facts.replication} - tried
-    addressed |= {name for fault in facts.link_faults for name in (fault.sender, fault.receiver)}
+    addressed |= {fault.receiver for fault in facts.link_faults}
+    # A rejected source may be NAT, or the second address of a member that is counted already.
+    addressed |= {fault.sender for fault in facts.link_faults if fault.kind != "rejected" or facts.server(fault.sender)}
     addressed |= {server.name for server in facts.servers if facts.estimated}
     old = facts.aliases
     return (*sorted(sending - old, key=str), *sorted(addressed - sending - old, key=str))
