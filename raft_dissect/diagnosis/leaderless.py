@@ -180,13 +180,10 @@ def lost_quorums(facts: ClusterFacts) -> Iterator[Finding]:
 def _stalled(facts: ClusterFacts, shortage: Shortage, ended: Place) -> bool:
     """Whether a leader waited for a quorum throughout a shortage.
 
-    A leader without a quorum steps down within two election timeouts. If it did not, the voters were others. A silence
-    for which the observer may be at fault stalls the leader only if that is the observer.
+    A leader without a quorum steps down within two election timeouts. If it did not, the voters were others.
     """
     members, leader = shortage.members, facts.acting_leader(shortage.first.time_ns)
     if leader is None or not (members.all_vote and members.shows_all):
-        return False
-    if facts.vantage not in (None, leader.leader) and any(found.evidence == "isolated" for found in members.missing):
         return False
     is_missing = any(absence.server == leader.leader for absence in members.missing)
     led = seconds_between(shortage.first, min(ended, leader.last))

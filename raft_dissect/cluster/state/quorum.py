@@ -110,8 +110,9 @@ class Shortage(NamedTuple):
 
 def shortages(facts: ClusterFacts) -> Iterator[Shortage]:
     """Yield the periods in which too many voters were missing, in chronological order."""
-    changes = [(absence.begun, True, absence) for absence in facts.absences]
-    changes += [(end, False, absence) for absence in facts.absences if (end := absence.unwatched or absence.ended)]
+    absences = [absence for absence in facts.absences if _costs_a_vote(absence, facts)]
+    changes = [(absence.begun, True, absence) for absence in absences]
+    changes += [(end, False, absence) for absence in absences if (end := absence.unwatched or absence.ended)]
     by_roles: dict[object, Quorum] = {}
     active: list[Absence] = []
     current = None
@@ -130,6 +131,12 @@ def shortages(facts: ClusterFacts) -> Iterator[Shortage]:
             current = None
     if current is not None:
         yield current
+
+
+def _costs_a_vote(absence: Absence, facts: ClusterFacts) -> bool:
+    """Whether the leader lacks a missing server. If the observer may be at fault, that holds only when it leads."""
+    leader = facts.acting_leader(absence.begun.time_ns) if absence.evidence == "isolated" else None
+    return leader is None or facts.vantage in (None, leader.leader)
 
 
 def quorum(facts: ClusterFacts, first: Place, last: Place | None = None) -> Quorum:
