@@ -441,6 +441,7 @@ KINDS: dict[str, Kind] = {
     "slow_catch_up": Kind(
         "a follower took a long time to catch up, or never did",
         replication.never_caught_up,
+        evidence_detector=lagging.finished_catch_ups,
         topics=("catch-up",),
         from_silence=True,
         subject="catch_up",

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.state.backlogs import finished_transfers
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.thresholds import STARTING_NS
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import quorum_impact, seconds_between, server
-from raft_dissect.util.units import counted, duration, size
+from raft_dissect.util.units import SECOND_NS, counted, duration, size
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.cluster.facts import Backlog, ClusterFacts
+    from raft_dissect.cluster.facts import Backlog, ClusterFacts, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.values import Place
 
 _PAGE = 4096
 """The page size of dqlite's databases in all products."""
@@ -30,7 +33,7 @@ def lagging_followers(facts: ClusterFacts) -> Iterator[Finding]:
         else:
             text, advice = _measured(backlog) if backlog.evidence == "entries" else _estimated(backlog, seconds)
         yield Finding.of(
-            severity="note" if _is_expected(backlog, facts) else "warning",
+            severity="note" if _is_expected(backlog.follower, facts.end or backlog.place, facts) else "warning",
             kind="lagging_follower",
             description=text.followed_by(_impact(backlog, facts)),
             advice=advice,
@@ -39,11 +42,28 @@ def lagging_followers(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
-def _is_expected(backlog: Backlog, facts: ClusterFacts) -> bool:
-    """Whether the follower has only just joined or returned, and has not had the time to catch up."""
-    end = facts.end or backlog.place
-    returns = (absence.ended for absence in facts.absences if absence.server == backlog.follower and absence.ended)
-    return facts.is_joining(backlog.follower, end) or any(end.time_ns - back.time_ns < STARTING_NS for back in returns)
+def finished_catch_ups(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
+    """Yield the latest catch-up of each follower in encrypted traffic, which has no readable rejections."""
+    for leader, follower, transfer in finished_transfers(facts, evidence):
+        took = duration((transfer.last_ns - transfer.first.time_ns) / SECOND_NS)
+        yield Finding.of(
+            severity="note" if _is_expected(follower, transfer.ended, facts) else "warning",
+            kind="slow_catch_up",
+            description=Description(
+                f"{server(follower)} probably took at least {took} to catch up",
+                f"{server(leader)} sent it {size(transfer.bytes)} without a pause",
+            ),
+            advice=Advice(f"check the bandwidth from {server(leader)} to {server(follower)}, and the follower's disk"),
+            servers=(follower, leader),
+            evidence=(transfer.first, transfer.ended),
+            ended=transfer.ended,
+        )
+
+
+def _is_expected(follower: ServerName, end: Place, facts: ClusterFacts) -> bool:
+    """Whether a follower had only just joined or returned at a packet, and had not had the time to catch up."""
+    returns = (absence.ended for absence in facts.absences if absence.server == follower and absence.ended)
+    return facts.is_joining(follower, end) or any(0 <= end.time_ns - back.time_ns < STARTING_NS for back in returns)
 
 
 def _impact(backlog: Backlog, facts: ClusterFacts) -> str:

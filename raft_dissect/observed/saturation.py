@@ -2,13 +2,26 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
     from raft_dissect.values.messages import Place
 
 _IDLE_NS = 200_000_000
 """A pause this long after a complete message shows that no data was queued."""
+LASTING_NS = 6_000_000_000
+"""Minimum duration of a bulk transfer. A leader probe takes less time, even over a congested link."""
+MIN_TRANSFER_BYTES = 32 * 1024
+
+
+class Transfer(NamedTuple):
+    """A long run that has ended."""
+
+    first: Place
+    ended: Place
+    """The first segment after it."""
+    last_ns: int
+    bytes: int
 
 
 class Saturation:
@@ -17,19 +30,23 @@ class Saturation:
     TCP splits queued data into segments regardless of message boundaries, so a pause inside a message is not idle time.
     """
 
-    __slots__ = ("_idle_ns", "_is_drained", "_resent", "bytes", "first", "last_ns")
+    __slots__ = ("_idle_ns", "_is_drained", "_resent", "bytes", "finished", "first", "last_ns")
 
     def __init__(self, first: Place) -> None:
         self.first, self.last_ns = first, first.time_ns
         """The first segment of the run, and the time of its last progress."""
         self.bytes = self._idle_ns = self._resent = 0
         self._is_drained = True
+        self.finished: Transfer | None = None
+        """The latest earlier run that was a bulk transfer."""
 
     def segment(self, size: int, place: Place, ends_message: bool) -> None:
         """Record a segment with new data."""
         pause_ns = place.time_ns - self.last_ns
         self._idle_ns += pause_ns * self._is_drained
         if self._is_drained and (pause_ns >= _IDLE_NS or 3 * self._idle_ns > place.time_ns - self.first.time_ns):
+            if self.last_ns - self.first.time_ns >= LASTING_NS and self.bytes >= MIN_TRANSFER_BYTES:
+                self.finished = Transfer(self.first, place, self.last_ns, self.bytes)
             self.first, self.bytes, self._idle_ns = place, 0, 0
         self.bytes += size
         self.last_ns, self._is_drained = place.time_ns, ends_message

@@ -81,3 +81,10 @@ def test_a_firewall_is_named_although_nat_hides_whom_it_rejects():
     (finding,) = output.alarms
     assert "has rejected traffic from 10.77.0.254 to server 10.77.0.2" in finding["text"]
     assert "10.77.0.254" not in str(output.health)
+
+
+def test_an_encrypted_catch_up_stays_in_the_report_once_it_has_finished():
+    """The follower's link was throttled until 13 s into the capture."""
+    (finding,) = diagnosed(47105, "at1.wire.late").alarms
+    assert (finding["kind"], finding["servers"][0]) == ("slow_catch_up", "10.77.0.1")
+    assert finding["ended"]

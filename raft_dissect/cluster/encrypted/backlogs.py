@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import Backlog
 from raft_dissect.observed.life_signs import LifeSigns
+from raft_dissect.observed.saturation import LASTING_NS, MIN_TRANSFER_BYTES
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint, Place
 
@@ -28,11 +29,8 @@ _STEP = 2
 """Length in seconds of the intervals in which two followers' traffic is compared."""
 _MIN_STEPS = 3
 """Number of consecutive intervals for which a difference must persist. An ordinary catch-up finishes sooner."""
-_LASTING_NS = 6 * SECOND_NS
-"""Minimum duration of a bulk transfer. A leader probe takes less time, even over a congested link."""
 _STALL_NS = 4 * SECOND_NS
 """A connection without progress for this long may be blocked."""
-_MIN_TRANSFER_BYTES = 32 * 1024
 _SURPLUS = 2
 _MIN_SURPLUS_BYTES = 8 * 1024
 """Minimum excess traffic per interval, equal to two one-page entries.
@@ -74,7 +72,7 @@ def transfers(traffic: EncryptedTraffic, observations: Observations, end_ns: int
     for connection in traffic.saturated():
         run, sender, receiver = connection.saturation, connection.client.host, connection.server
         assert run is not None
-        is_flowing = end_ns - run.last_ns < _STALL_NS and run.bytes >= _MIN_TRANSFER_BYTES
+        is_flowing = end_ns - run.last_ns < _STALL_NS and run.bytes >= MIN_TRANSFER_BYTES
         is_one_way = connection.served.last_ns < run.first.time_ns + SECOND_NS
         if is_flowing and is_one_way and _is_to_follower(connection, traffic, observations, end_ns):
             yield receiver.port, Backlog(receiver.host, sender, "saturated", run.first, bytes=run.bytes)
@@ -93,7 +91,7 @@ def _is_to_follower(
     if traffic.is_raft(connection) and (receiver, sender) in traffic.links:
         return True
     link = traffic.links.get((sender, receiver))
-    has_other = link is not None and not traffic.is_raft(connection) and end_ns - link.last.time_ns <= _LASTING_NS
+    has_other = link is not None and not traffic.is_raft(connection) and end_ns - link.last.time_ns <= LASTING_NS
     is_peer = str(Endpoint(sender, port)) in observations.routes
     return is_peer and not has_other and sender != receiver and not _is_client(sender, port, observations)
 
@@ -101,7 +99,7 @@ def _is_to_follower(
 def _is_client(host: str, port: int, observations: Observations) -> bool:
     """Whether a host has a long-lived connection to this port on another host, and gets responses on it."""
     return any(
-        connection.served.last_ns - (connection.accepted or Place(0, 0)).time_ns >= _LASTING_NS
+        connection.served.last_ns - (connection.accepted or Place(0, 0)).time_ns >= LASTING_NS
         for client, _, route in observations.all_routes()
         if client == host
         for connection in route.open
@@ -159,7 +157,7 @@ def _snapshots(link: EncryptedLink, links: Sequence[EncryptedLink], end_ns: int)
         return is_compared and not any(_is_alike(burst, other) for other in theirs)
 
     lone = list(takewhile(is_lone, large))
-    if len(lone) < _MIN_SNAPSHOTS or lone[0].last.time_ns - lone[-1].first.time_ns < _LASTING_NS:
+    if len(lone) < _MIN_SNAPSHOTS or lone[0].last.time_ns - lone[-1].first.time_ns < LASTING_NS:
         return None
     pause_ns = lone[0].first.time_ns - lone[1].last.time_ns
     is_due = end_ns - lone[0].last.time_ns <= min(2 * pause_ns, _SNAPSHOT_TIMEOUT_NS) + _STALL_NS
@@ -169,7 +167,7 @@ def _snapshots(link: EncryptedLink, links: Sequence[EncryptedLink], end_ns: int)
 def _is_alike(burst: Burst, other: Burst) -> bool:
     """Whether another follower received a similar amount at about the same time, as is normal for log entries."""
     apart_ns = max(other.first.time_ns - burst.last.time_ns, burst.first.time_ns - other.last.time_ns)
-    return apart_ns <= _LASTING_NS and 4 * other.bytes >= burst.bytes
+    return apart_ns <= LASTING_NS and 4 * other.bytes >= burst.bytes
 
 
 def _of_bursts(link: EncryptedLink, evidence: BacklogEvidence, latest_first: Sequence[Burst]) -> Backlog:

@@ -9,6 +9,7 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import Backlog
 from raft_dissect.cluster.state.observer import is_blind
 from raft_dissect.util.units import SECOND_NS
+from raft_dissect.values import Place
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, Lag, ReplicationFact, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import ObservedConnection
-    from raft_dissect.values import Place
+    from raft_dissect.observed.saturation import Transfer
 
 _FAR_BEHIND = 1000
 """Lag in entries that counts as a backlog. Under load, a healthy follower lags by a few entries."""
@@ -101,6 +102,33 @@ def _long_message(
     first = connection.sent.timeline().first_from(0) if is_unread and not connection.served.last_ns else None
     is_flowing = first is not None and connection.sent.last_ns - first.time_ns >= _IN_TRANSIT_NS // 2
     return Backlog(receiver, leader, "transfer", first) if first is not None and is_flowing else None
+
+
+def finished_transfers(facts: ClusterFacts, evidence: Evidence) -> Iterator[tuple[ServerName, ServerName, Transfer]]:
+    """Yield the leader, the follower and the latest bulk transfer of each encrypted link that has caught up since."""
+    behind = {backlog.follower for backlog in facts.backlogs}
+    for leader in dict.fromkeys(found.leader for found in facts.leaders if facts.estimated):
+        for link in (link for link in evidence.links(leader) if link.sender == leader and link.receiver not in behind):
+            runs = (held.saturation.finished for held in link.connections.open if held.saturation)
+            latest = max(filter(None, runs), default=None)
+            if latest and not _was_interrupted({leader, link.receiver}, latest, facts, evidence):
+                yield leader, link.receiver, latest
+
+
+def _was_interrupted(ends: set[ServerName], transfer: Transfer, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether an outage or a gap in the capture falls into a transfer. A stall inside a message looks like one.
+
+    A saturated link loses packets too, but only while the transfer lasts.
+    """
+    first, last = Place(transfer.first.time_ns + thresholds.TOGETHER_NS, 0), transfer.ended
+    settled = Place(last.time_ns + thresholds.TOGETHER_NS, 0)
+    own = (fault for fault in facts.link_faults if {fault.sender, fault.receiver} == ends)
+    faults = (fault for fault in own if fault.kind != "loss" or (fault.ended or settled) >= settled)
+    return (
+        not evidence.is_complete(first, last)
+        or any(facts.absences_of(name, first, last) for name in ends)
+        or any(fault.place <= last and (fault.ended or last) >= first for fault in faults)
+    )
 
 
 def _follows_returns(backlog: Backlog, facts: ClusterFacts) -> bool:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.observed.observations import Observations
+from raft_dissect.observed.saturation import LASTING_NS
 from raft_dissect.tls.estimates.aliases import MAX_UNPAIRED, attributed
 from raft_dissect.tls.estimates.links import MAX_PAUSE_NS, EncryptedLink, feed_links
 from raft_dissect.tls.estimates.roles import Candidate
@@ -19,7 +20,6 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 MAX_CONNECTIONS = 10_000
 """Maximum TLS connections tracked at once. Above the limit, finished connections are dropped first, then the oldest."""
-_SATURATED_NS = 6_000_000_000
 MAX_LINKS = 10_000
 """Maximum pairs of hosts with encrypted Raft traffic. The records of further pairs are counted as dropped."""
 
@@ -107,7 +107,7 @@ class EncryptedTraffic:
             connection
             for connection in (*self._raft, *self._candidates)
             if connection.saturation is not None
-            and connection.saturation.last_ns - connection.saturation.first.time_ns >= _SATURATED_NS
+            and connection.saturation.last_ns - connection.saturation.first.time_ns >= LASTING_NS
             and connection.end is None
         ]
 
