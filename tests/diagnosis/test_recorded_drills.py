@@ -88,3 +88,7 @@ def test_an_encrypted_catch_up_stays_in_the_report_once_it_has_finished():
     (finding,) = diagnosed(47105, "at1.wire.late").alarms
     assert (finding["kind"], finding["servers"][0]) == ("slow_catch_up", "10.77.0.1")
     assert finding["ended"]
+
+
+def test_a_candidate_that_is_receiving_a_snapshot_is_not_cut_off():
+    assert [finding["kind"] for finding in diagnosed(47110, "at3.health.late").alarms] == ["lagging_follower"]

@@ -184,8 +184,11 @@ def _has_taken_part(name: ServerName, until: Place, facts: ClusterFacts, evidenc
 
 
 def _installs_snapshots(name: ServerName, around: Place, facts: ClusterFacts) -> bool:
-    answers = (sent.answered for sent in facts.snapshots if sent.follower == name and sent.answered)
-    return any(place.time_ns >= around.time_ns - facts.timing.campaign_ns for place in answers)
+    """Whether a server acknowledged a snapshot recently, or one to it has begun since `around` and is in transit."""
+    own = [sent for sent in facts.snapshots if sent.follower == name]
+    since_ns = around.time_ns - facts.timing.campaign_ns
+    is_in_transit = any(sent.outcome == "in_progress" and sent.started > around for sent in own)
+    return is_in_transit or any(sent.answered and sent.answered.time_ns >= since_ns for sent in own)
 
 
 def _is_addressed(name: ServerName, facts: ClusterFacts, evidence: Evidence) -> bool:
