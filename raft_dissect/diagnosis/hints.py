@@ -27,6 +27,7 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
         return
     name = server(view.server)
     yield from stuck_connections(view, named)
+    yield from _aborted_handshakes(view, view.server, named)
     if process.has_proxy:
         yield Step(
             f"{name} runs with an HTTPS proxy that does not exempt all members",
@@ -57,6 +58,16 @@ def stuck_connections(view: HostView, named: Collection[ServerName]) -> Iterator
         yield Step(
             f"a connection from {server(view.server)} to {servers(peers)} keeps retransmitting",
             "check these hosts, their firewalls and the path's MTU",
+        )
+
+
+def _aborted_handshakes(view: HostView, name: ServerName, named: Collection[ServerName]) -> Iterator[Step]:
+    """Describe the peers that fail all handshakes. A follower cannot see whether they still reach the leader."""
+    peers = [peer for peer in view.attempts.untrusted_peers if peer not in named]
+    if peers and name not in named:
+        yield Step(
+            f"TLS handshakes from {servers(peers)} to {server(name)} keep failing",
+            "compare their cluster certificates and their clocks",
         )
 
 

@@ -8,6 +8,7 @@ from tests.drills.commands import COMMANDS
 from tests.drills.judging import judge_view
 from tests.drills.stored import diagnosed
 from tests.drills.truth import Truth
+from tests.support.drive.command import run
 from tests.support.effort import EVERY
 from tests.support.paths import TEST_DATA
 
@@ -92,3 +93,9 @@ def test_an_encrypted_catch_up_stays_in_the_report_once_it_has_finished():
 
 def test_a_candidate_that_is_receiving_a_snapshot_is_not_cut_off():
     assert [finding["kind"] for finding in diagnosed(47110, "at3.health.late").alarms] == ["lagging_follower"]
+
+
+def test_a_follower_mentions_the_peer_whose_certificate_it_rejects():
+    """The certificate of server 1 has expired. Server 3 follows server 2."""
+    (capture,) = (TEST_DATA / "drills").glob("47120-*/at3.health.late.*")
+    assert "TLS handshakes from server 10.77.0.1 to server 10.77.0.3 keep failing" in run("health", str(capture)).out

@@ -33,6 +33,8 @@ class Attempts(NamedTuple):
     """If the server listens only on loopback: a host that is no member, and is refused at the same port."""
     untrusted_outsider: str | None = None
     """A host that is no member, and whose TLS handshakes are all aborted after a certificate was presented."""
+    untrusted_peers: tuple[ServerName, ...] = ()
+    """The members whose handshakes with the server fail in that way."""
     rejected_locally: tuple[ServerName, ...] = ()
     """The peers to which the server's connections are refused, although no packet of them leaves its host."""
     is_resetting: bool = False
