@@ -348,8 +348,10 @@ def _unsure(
 
 
 def _without_promotions(known: Condition, members: Quorum) -> Condition:
-    fault = f"only 1 of the {1 + len(members.others)} members is a voter"
-    action = f"check that the leader can reach {servers(members.others)}, and promotes two within a minute"
+    count = len(members.voters)
+    role, missing = ("is a voter", "two") if count == 1 else ("are voters", "a third")
+    fault = f"only {count} of the {count + len(members.others)} members {role}"
+    action = f"check that the leader can reach {servers(members.others)}, and promotes {missing} within a minute"
     if not known.remarks:
         return known._replace(state="unknown", reason=fault, next_step=action)
     return known._replace(state="degraded", faults=(fault,), next_step=f"{fault}: {action}")

@@ -99,3 +99,10 @@ def test_a_follower_mentions_the_peer_whose_certificate_it_rejects():
     """The certificate of server 1 has expired. Server 3 follows server 2."""
     (capture,) = (TEST_DATA / "drills").glob("47120-*/at3.health.late.*")
     assert "TLS handshakes from server 10.77.0.1 to server 10.77.0.3 keep failing" in run("health", str(capture)).out
+
+
+def test_three_members_with_two_voters_are_not_healthy_at_a_follower():
+    """The third member never catches up, which only the leader sees."""
+    health = diagnosed(47106, "at3.health.late").health
+    assert health["state"] == "unknown"
+    assert "only 2 of the 3 members are voters" in health["reason"]

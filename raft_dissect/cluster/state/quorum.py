@@ -63,8 +63,8 @@ class Quorum(NamedTuple):
 
     @property
     def awaits_promotions(self) -> bool:
-        """Whether three or more members have only one voter, which dqlite's products correct as soon as they can."""
-        return len(self.voters) == 1 < len(self.others)
+        """Whether three or more members have fewer than three voters, which dqlite's products correct if they can."""
+        return 0 < len(self.voters) < USUAL_VOTERS <= len(self.voters) + len(self.others)
 
     @property
     def needs_lagging(self) -> bool:
