@@ -22,6 +22,7 @@ from tests.support.build.absences import (
 from tests.support.build.heartbeats import beat, ms
 from tests.support.build.notices import arp, icmp
 from tests.support.build.packets import ACK, RST, Address, Connection
+from tests.support.build.scenarios import scenario
 from tests.support.build.scripts import Script, address
 from tests.support.build.tcp_fields import numbered, windowed
 from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
@@ -410,6 +411,25 @@ def test_a_former_spare_is_hung_only_once_a_backlog_cannot_explain_its_silence(e
     beat(beat(script, 10_000, 10_800, 2, 3), 10_800, end, 3)
     acknowledged = [(time, numbered(TO_SERVER_2.ack(0), time)) for time in range(10_801, end, 500)]
     assert [found[1] for found in missing(facts(script, *acknowledged))] == [kind]
+
+
+def test_a_voter_that_elected_the_leader_and_rejected_nothing_has_no_backlog() -> None:
+    """Server 3 falls silent after the first request of leader 1, and its host keeps acknowledging."""
+    packets = scenario(
+        """
+        cluster 1 2 3 release cowsql-0.22.1
+        at 0ms..400ms every 100ms  2 -> 1,3  AppendEntries term=3 prev=9/2 commit=9
+        at 1ms..401ms every 100ms  1,3 -> 2  AppendEntriesResult term=3 last=9
+        at 460ms  kill 2
+        at 3002ms 1 -> 3    RequestVote term=4 last=9/2
+        at 3003ms 3 -> 1    RequestVoteResult term=4 granted
+        at 3004ms 1 -> 3    AppendEntries term=4 prev=9/2 commit=9
+        at 3005ms 3 -> 1    AppendEntriesResult term=4 last=9
+        at 3200ms..6200ms every 500ms  1 -> 3  AppendEntries term=4 prev=9/2 commit=9
+        at 6300ms silence
+        """
+    ).packets
+    assert [absence.kind for absence in analyze(packets).clusters[0].absences if absence.server == 3] == ["hung"]
 
 
 def test_a_server_that_is_still_starting_is_not_hung() -> None:
