@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import random
 from typing import TYPE_CHECKING
 
@@ -34,8 +33,6 @@ _SAMPLE_SIZE = 20
 _LARGE_ID = 2**32
 """Larger ids can be found in messages by their bytes alone."""
 
-KNOWN_VIOLATIONS = json.loads((TEST_DATA / "known_violations.json").read_text())
-"""By law and capture: how the diagnosis still breaks it. An entry fails as soon as it is no longer true."""
 _ALWAYS = {
     "prefix": (
         "commits-what-is-lost",
@@ -49,8 +46,9 @@ _ALWAYS = {
         "24126-",
         "35632-",
         "35730-",
+        "37762-",
     ),
-    "member list": ("27007-", "35323-"),
+    "member list": ("27007-", "27014-", "35323-", "44031-"),
     "IPv6": ("11225-", "15100-", "35620-", "s8-reorder10-canon-0.18.1."),
     "drops": (
         "s9-canon0.18.1+cowsql",
@@ -83,10 +81,7 @@ def cases(law: str, captures: Sequence[str] = CAPTURES) -> list[object]:
     # Each capture has its own rank, so a new one replaces at most one member of the sample.
     sample = sorted(captures, key=lambda capture: random.Random(law + capture).random())[:_SAMPLE_SIZE]
     sample += [capture for capture in captures if any(part in capture for part in _ALWAYS.get(law, ()))]
-    marks = {capture: [] if capture in sample else [thorough] for capture in captures}
-    for capture, reason in KNOWN_VIOLATIONS.get(law, {}).items():
-        marks[capture].append(pytest.mark.xfail(reason=reason, raises=AssertionError, strict=True))
-    return [pytest.param(capture, marks=marks[capture]) for capture in captures]
+    return [pytest.param(capture, marks=[] if capture in sample else [thorough]) for capture in captures]
 
 
 def stated(blocks: Sequence[rewriting.Block], path: Path, *options: str) -> Statements:
@@ -96,7 +91,9 @@ def stated(blocks: Sequence[rewriting.Block], path: Path, *options: str) -> Stat
 
 def assert_vaguer(poorer: Statements, richer: Statements) -> None:
     assert not (unsupported := list(poorer.unsupported_by(richer))), " | ".join(unsupported)
-    assert poorer.state in ("unknown", richer.state)
+    # A missing server of unknown role counts as a voter, so `degraded` is the vaguer state if it is none.
+    is_for_a_role = (poorer.state, richer.state) == ("degraded", "healthy") and poorer.misses_only_non_voters_of(richer)
+    assert poorer.state in ("unknown", richer.state) or is_for_a_role
 
 
 def assert_renamed(before: Statements, after: Statements, rename: Callable[[str], str]) -> None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from tests.support.drive.command import run
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Sequence
     from pathlib import Path
 
 Json = dict[str, Any]
@@ -21,6 +21,7 @@ Server = frozenset[str]
 
 _BLOCKED = {"firewall", "partition", "lost_one_way", "connections_dropped", "large_packets_lost"}
 _READDRESSED = {"server_moved", "address_conflict", "own_address"}
+_ABSENCES = {"server_down", "server_gone", "server_hung", "server_unresponsive"}
 _RESTARTED = {"server_restarted", "restart_loop"}
 _CATCHING_UP = {"lagging_follower", "slow_catch_up", "repeated_snapshots", "snapshot_too_large", "write_failed"}
 _REFINED_BY = {
@@ -70,6 +71,13 @@ class Finding(NamedTuple):
     severity: str
     servers: tuple[Server, ...]
     text: str
+
+    def is_supported_by(self, others: Sequence[Finding]) -> bool:
+        """`peers_down` names the observer and its missing peers, so an absence of each peer states the same."""
+        absent = [other.servers[0] for other in others if other.kind in _ABSENCES and other.severity != "note"]
+        peers = self.servers[1:] if self.kind == "peers_down" else ()
+        is_itemized = bool(peers) and all(any(_is_same(peer, server) for server in absent) for peer in peers)
+        return is_itemized or any(map(self.is_refined_by, others))
 
     def is_refined_by(self, other: Finding) -> bool:
         is_stronger = other.kind in _REFINED_BY.get(self.kind, ())
@@ -122,7 +130,7 @@ class Statements:
     def unsupported_by(self, other: Statements) -> Iterator[str]:
         """Yield the warnings and the leaders that another report neither repeats nor refines."""
         for finding in self.findings:
-            if finding.severity != "note" and not any(map(finding.is_refined_by, other.findings)):
+            if finding.severity != "note" and not finding.is_supported_by(other.findings):
                 yield f"{finding}, against {'; '.join(map(str, other.findings)) or 'no finding'}"
         for period in self.periods:
             if period.end - period.begin > 2 * _EDGE_SECONDS and not other._covers(period):
@@ -132,6 +140,14 @@ class Statements:
     @property
     def state(self) -> str:
         return self.health.get("state", "unknown")
+
+    def misses_only_non_voters_of(self, other: Statements) -> bool:
+        """Whether this capture lacks the roles, and another has each of its missing servers as a missing non-voter."""
+        missing = [self._server(absence["server"]) for absence in self.health.get("missing", ())]
+        rows = (row for row in other.health.get("members", ()) if row["role"] in ("standby", "spare"))
+        absent = [other._server(row["server"]) for row in rows if row["state"] not in ("follower", "unknown")]
+        is_excused = all(any(_is_same(server, non_voter) for non_voter in absent) for server in missing)
+        return bool(missing) and not self.health["voters_known"] and is_excused
 
     def outline(self, rename: Callable[[str], str] = str) -> Counter[object]:
         """The findings, the periods and the health, without whatever order follows from the servers' names."""
