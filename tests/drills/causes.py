@@ -75,8 +75,13 @@ FROM_HOSTS = {
     "not_running": EXITS,
     "process_stalled": {"hang", "starved"},
     "address_missing": {"address-changed", "virtual-address"},
-    "no_route": {"unplug", "blackhole"},
-    "inbound_failed": {"drop", "reject", "partition"},
+    "no_route": {"unplug", "blackhole", "stale-clients"},
+    "inbound_failed": {"drop", "reject", "partition", "listener-closed"},
+    "out_of_files": {"out-of-files"},
+    "storage_unwritable": {"disk-full", "disk-read-only", "leader-disk-full"},
+    "not_a_member": {"reinstalled", "removed"},
+    "certificate_foreign": {"cert-untrusted"},
+    "certificate_invalid": {"cert-expired", "cert-not-yet-valid", "certs-expired", "certs-not-yet-valid"},
     "probe_failed": CAUSES.keys(),
 }
 """For the findings of a live `health`: one of the servers involved must have had one of these faults."""

@@ -44,6 +44,8 @@ def _is_premature(scene: Scene, statement: Json, ended: float) -> bool:
     kind = ABSENCE_KINDS.get(statement["kind"], statement["kind"])
     if statement.get("may_continue") or statement.get("superseded_by") or kind not in CAUSE_KINDS:
         return False
+    if kind == "server_down" and scene.situation and scene.situation.exits:
+        return False  # the situation begins with a restart, from which the process does return
     return any(
         fault.in_effect < ended and is_active(fault, ended + SLACK_SECONDS)
         for fault in scene.faults_of(_subject(scene, statement))

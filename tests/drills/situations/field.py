@@ -288,7 +288,7 @@ class Reinstalled(_Field):
 
     name = "reinstalled"
     naming = "lost_entries"
-    symptoms = f"slow_catch_up lagging_follower {_CUT_OFF}"
+    symptoms = f"empty_log slow_catch_up lagging_follower {_CUT_OFF}"
     exits = True
 
     def inflict(self) -> None:
