@@ -13,7 +13,7 @@ from raft_dissect.results.condition import conditions
 from raft_dissect.values import Member
 from raft_dissect.values.host import HostFacts, Probe, ServerProcess
 from tests.support.build.absences import refused, without_server_2
-from tests.support.build.heartbeats import beat
+from tests.support.build.heartbeats import beat, heartbeats
 from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, SECOND, THREE, host, inspected, write_inspected
 from tests.support.build.packets import START, Address, Connection
 from tests.support.build.packets import capture as capture_of
@@ -147,6 +147,16 @@ def test_a_cluster_with_one_voter_is_healthy_while_that_voter_serves(capture, fa
     record = health(capture(facts))
     assert record["state"] == state
     assert state == "unknown" or record["may_fail"] == may_fail
+
+
+@pytest.mark.parametrize("seconds", [3.7, 10])
+def test_the_only_voter_still_leads_after_its_stand_by_has_stopped(capture, seconds):
+    """The stand-by stops at 3 s, and refuses a connection every second. Both leaderships are the same."""
+    refusals = sent_at(*refused(*range(3500, int(seconds * 1000), 1000)))
+    packets = numbered([*heartbeats(3).at(3000).kill(2).packets(), *refusals])
+    file = capture(host(1, ("voter", "standby")), packets, seconds)
+    assert "server node1 is leader (term 2)" in run("health", file).out
+    assert "Split brain" not in run("report", file).out
 
 
 def test_a_spare_states_no_term_for_the_only_voter(capture):

@@ -179,7 +179,9 @@ def sole_leader(facts: ClusterFacts, view: HostView) -> ServerName | None:
     """Return the only voter, if it runs and has nobody to send heartbeats to. It elects itself when it starts."""
     voters = voters_of(facts)
     failed = (name for name, probe in view.probes if probe.outcome != "responded" and name != view.server)
-    missing = {*facts.still_missing, *view.unrouted, *view.unacknowledging, *failed}
+    refusals = (lost for lost in facts.unreached if lost.kind == "refused")
+    stopped = (lost.receiver for lost in refusals if lost.last > (facts.last_seen(lost.receiver) or lost.last))
+    missing = {*facts.still_missing, *view.unrouted, *view.unacknowledging, *failed, *stopped}
     replicas = [name for name, member in facts.listed if member.role != "spare" and name not in missing]
     if len(voters) != 1 or replicas != voters:
         return None

@@ -35,7 +35,7 @@ def settled(facts: ClusterFacts, gaps: Sequence[Leaderless], evidence: Evidence 
     Invariant: a period that counts as leaderless while it lasts still does after it has ended.
     """
     if (sole := next(_silent_leaders(facts, evidence), None)) is not None:
-        facts = facts._replace(leaders=(*facts.leaders, sole), estimated=False)
+        facts = facts._replace(leaders=_continued(facts.leaders, sole), estimated=False)
         gaps = [gap for gap in gaps if gap.ended_by != "capture_end"]
     doubts = {gap.first: gap.cause for gap in facts.leader_unknown}
     periods, leaderless, unknown = _Periods(facts, evidence), [], []
@@ -59,6 +59,13 @@ def _silent_leaders(facts: ClusterFacts, evidence: Evidence | None) -> Iterator[
         if leader is not None and (leader == view.server or (evidence and _has_session(view, leader, evidence))):
             term = view.facts.term if leader == view.server else 0
             yield Leadership(term, leader, view.first, facts.end or view.place, "capture_end")
+
+
+def _continued(leaders: Sequence[Leadership], sole: Leadership) -> tuple[Leadership, ...]:
+    """Add a sole voter's leadership. It may have sent heartbeats in the same term, until its last replica stopped."""
+    same = [found for found in leaders if sole.term and (found.term, found.leader) == (sole.term, sole.leader)]
+    first = min(found.first for found in (*same, sole))
+    return (*(found for found in leaders if found not in same), sole._replace(first=first))
 
 
 def _has_session(view: HostView, voter: ServerName, evidence: Evidence) -> bool:
