@@ -40,6 +40,21 @@ def test_a_lag_that_grows_is_given_with_its_trend(tmp_path):
     assert (health(file).state, health(file).clusters[0].members.may_fail) == ("degraded", 0)
 
 
+def rejecting(has, ends_with_rejection):
+    """For 8 s server 3 rejects the entry after `has`. The long requests to it are unreadable, and so left out."""
+    script = Script()
+    for step in range(16):
+        script.at(500 * step).append(1, 2, 2, (2, 500)).result(2, 1, 2, 500)
+        script.result(3, 1, 2, has, rejected=has + 1)
+    return (script if ends_with_rejection else script.result(3, 1, 2, has)).packets()
+
+
+@pytest.mark.parametrize(("has", "ends_with_rejection"), [(400, False), (497, True)])
+def test_a_follower_that_keeps_rejecting_unreadable_requests_is_behind(tmp_path, has, ends_with_rejection):
+    found = health(written(tmp_path / "c.pcap", rejecting(has, ends_with_rejection)))
+    assert (found.state, found.clusters[0].members.behind) == ("degraded", (3,))
+
+
 def test_a_catch_up_that_makes_progress_has_an_estimate_and_blames_no_disk(tmp_path):
     """It gains ten entries a second, and is 201 behind at the end."""
     report = analyze(written(tmp_path / "c.pcap", replicating(lambda step: 101 + 2 * step)))

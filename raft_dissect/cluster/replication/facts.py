@@ -64,8 +64,12 @@ def lags_without_requests(
     This happens, for example, after a request that is never completed.
     """
     for progress in progresses:
-        if not progress.requests and progress.unrequested:
-            first_ns = min(first.time_ns for first, _ in progress.unrequested.values())
+        if not progress.requests and (progress.unrequested or progress.catch_ups):
+            firsts = (
+                *(first for first, _ in progress.unrequested.values()),
+                *(own.place for own in progress.catch_ups),
+            )
+            first_ns = min(firsts).time_ns
             lags = merged([progress.lags], first_ns, end.time_ns)
             yield progress.leader.resolved.name, progress.follower.resolved.name, lags
 

@@ -368,6 +368,8 @@ class Progress:
             if self._is_synced and first_ns >= request.time_ns:
                 self.times.add(first_ns - request.time_ns)
         one_sided = not self.requests
+        if one_sided and self.log.term == term and 0 < index <= self.log.end:
+            self.lags.note(self.log, index - 1, place.time_ns, place.frame, place.file)
         if one_sided or (request is not None and request.term == term):
             if not self.catch_ups or self.catch_ups[-1].over:
                 self.catch_ups = self.catch_ups or []

@@ -185,6 +185,13 @@ def is_behind(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool
         for catch_up in facts.catch_ups
         if (catch_up.leader, catch_up.follower) == pair and catch_up.term == leader.term
     ]
-    if refused and refused[-1].finished is None and not refused[-1].unread:
+    if refused and refused[-1].finished is None and (not refused[-1].unread or _still_rejects(facts, name)):
         return True
     return any(backlog.follower == name for backlog in facts.backlogs)
+
+
+def _still_rejects(facts: ClusterFacts, name: ServerName) -> bool:
+    """Whether a follower's last message was a rejection, so that it has not caught up in unreadable traffic."""
+    own = (found for found in reversed(facts.rejections) if (found.by, found.kind) == (name, "append_entries"))
+    last = next(own, None)
+    return last is not None and last.place == facts.last_seen(name)
