@@ -31,8 +31,17 @@ def stalled_commits(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding
         if awaits_leader(members, acknowledged):
             detail = "enough followers acknowledged it" if acknowledged else "it is the only voter"
             yield _finding(stall, detail, [stall.leader])
-        elif not members.may_need(len(members.voters) - 1 - len(followers)):
+        elif not members.may_need(len(members.voters) - 1 - len(followers)) and not _may_lack_quorum(
+            stall, members, facts
+        ):
             yield _finding(stall, f"{servers(awaited)} did not acknowledge it" if awaited else "", awaited)
+
+
+def _may_lack_quorum(stall: CommitStall, members: Quorum, facts: ClusterFacts) -> bool:
+    """Whether unseen voters may be missing. Only a commit, or a leader that does not step down, rules that out."""
+    is_committed = stall.ended not in (None, stall.last)
+    has_stayed = stall.last.time_ns - stall.begun.time_ns >= facts.timing.campaign_ns
+    return not (members.shows_all or is_committed or has_stayed)
 
 
 def awaits_leader(members: Quorum, acknowledged: Collection[ServerName]) -> bool:

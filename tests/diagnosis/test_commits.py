@@ -51,6 +51,12 @@ def test_a_stall_too_short_for_a_finding_points_to_the_leaders_disk(tmp_path, st
     assert ("check the disk and the load of server 1;" in line) == is_named
 
 
+def test_a_follower_reports_no_stall_while_the_leader_may_still_step_down_for_lack_of_a_quorum(tmp_path):
+    """That takes up to two election timeouts of 3 s. A commit shows that there was a quorum."""
+    assert not stalls(capture(tmp_path, (8,), seconds=7))
+    assert stalls(capture(tmp_path, (8,), stalled_seconds=6, seconds=7))
+
+
 def test_a_sole_voter_waits_for_no_stand_by(tmp_path):
     members = tmp_path / "cluster.yaml"
     members.write_text("".join(f"- Address: 10.0.0.{n}:9000\n  ID: {n}\n  Role: {n - 1}\n" for n in (1, 2)))
