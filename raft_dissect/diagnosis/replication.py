@@ -42,7 +42,7 @@ def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
         if catch_up.finished is None:
             state = f"has still not caught up at the end of the capture, after {took}"
         snapshot = " and was sent a snapshot" if catch_up.snapshot else ""
-        behind = "" if catch_up.behind is None else f"It was {counted(catch_up.behind, 'entry')} behind."
+        behind = f"It was {counted(catch_up.behind, 'entry')} behind." if catch_up.behind else ""
         yield Finding.of(
             "warning" if catch_up.finished else "problem",
             "slow_catch_up",

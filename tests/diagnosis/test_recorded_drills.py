@@ -106,3 +106,10 @@ def test_three_members_with_two_voters_are_not_healthy_at_a_follower():
     health = diagnosed(47106, "at3.health.late").health
     assert health["state"] == "unknown"
     assert "only 2 of the 3 members are voters" in health["reason"]
+
+
+def test_a_follower_that_waits_for_its_snapshot_claims_no_outage_of_the_cluster():
+    """Server 1 leads throughout. Its heartbeats wait behind one snapshot after another, so server 3 requests votes."""
+    output = diagnosed(47422, "at3.probe.late")
+    assert [finding["kind"] for finding in output.alarms] == ["slow_catch_up"]
+    assert "is still receiving a large transfer from server 10.77.0.1" in output.health["reason"]

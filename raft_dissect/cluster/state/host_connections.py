@@ -36,7 +36,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     return view._replace(
         probes=tuple((name, probe) for name, probe in view.probes if name not in rejected),
         attempts=attempts._replace(rejected_locally=rejected),
-        transfer_from=_transfer_from(view, facts.listed, observations, end_ns),
+        transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name in _unanswering(evidence, inspected) if name != view.server),
         statement_waits=_statement_waits(view, facts, evidence, observations),
         seemingly_failing_ns=tuple(
@@ -181,6 +181,14 @@ def _is_turned_away(
     closed = sum(len(route.ended(view.first.time_ns)) for route in routes)
     is_served = any(probe.api_status and not probe.is_api_unavailable for _, probe in view.probes)
     return is_brief and closed >= _TURNED_AWAY and is_served
+
+
+def _snapshot_from(view: HostView, facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
+    """Return the leader whose readable snapshot has been arriving at the local server for seconds."""
+    since_ns = evidence.end.time_ns - _SHORT_NS
+    own = (sent for sent in facts.snapshots if sent.follower == view.server and sent.outcome == "in_progress")
+    leaders = (sent.leader for sent in own if sent.finished is None and sent.started.time_ns <= since_ns)
+    return next((name for name in leaders if evidence.raft_from(name, view.server).first_from(since_ns)), None)
 
 
 def _transfer_from(
