@@ -301,7 +301,7 @@ def _connections(facts: ClusterFacts, view: HostView, name: ServerName, own: Mem
             fault, action = "its host resets the connections", "check its firewall and its NAT rules"
         text = Description(f"listens, but {fault} from {servers(view.attempts.failing)}")
         yield _finding("inbound_failed", name, text, Advice(action))
-    elif is_uncontacted(facts, view) and not any(certificate_faults(facts, view)):
+    elif is_uncontacted(facts, view) and not (view.attempts.untrusted_peers or any(certificate_faults(facts, view))):
         yield _uncontacted(view, name, own)
 
 

@@ -113,3 +113,7 @@ def test_a_follower_that_waits_for_its_snapshot_claims_no_outage_of_the_cluster(
     output = diagnosed(47422, "at3.probe.late")
     assert [finding["kind"] for finding in output.alarms] == ["slow_catch_up"]
     assert "is still receiving a large transfer from server 10.77.0.1" in output.health["reason"]
+
+
+def test_a_member_whose_handshakes_fail_is_not_said_to_get_no_connections():
+    assert [finding["kind"] for finding in diagnosed(47426, "at2.probe.late").alarms] == ["handshakes_aborted"]

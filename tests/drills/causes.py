@@ -80,7 +80,7 @@ FROM_HOSTS = {
     "out_of_files": {"out-of-files"},
     "storage_unwritable": {"disk-full", "disk-read-only", "leader-disk-full"},
     "not_a_member": {"reinstalled", "removed"},
-    "certificate_foreign": {"cert-untrusted"},
+    "certificate_foreign": {"cert-untrusted", "cert-expired", "cert-not-yet-valid"},
     "certificate_invalid": {"cert-expired", "cert-not-yet-valid", "certs-expired", "certs-not-yet-valid"},
     "probe_failed": CAUSES.keys(),
 }
