@@ -55,6 +55,17 @@ def test_a_follower_that_keeps_rejecting_unreadable_requests_is_behind(tmp_path,
     assert (found.state, found.clusters[0].members.behind) == ("degraded", (3,))
 
 
+def test_a_short_check_is_not_healthy_while_a_voter_lacks_a_few_entries_throughout(tmp_path):
+    """For 4 s server 3 works off 16 entries, one per second."""
+    script = Script()
+    for step in range(9):
+        script.at(500 * step).append(1, 2, 2, (2, 60)).result(2, 1, 2, 60)
+        script.append(1, 3, 2, (2, 60)).result(3, 1, 2, 44 + step // 2)
+    found = health(written(tmp_path / "c.pcap", script.packets()))
+    assert found.state == "unknown"
+    assert "server 3 has been lagging" in found.clusters[0].reason
+
+
 def test_a_catch_up_that_makes_progress_has_an_estimate_and_blames_no_disk(tmp_path):
     """It gains ten entries a second, and is 201 behind at the end."""
     report = analyze(written(tmp_path / "c.pcap", replicating(lambda step: 101 + 2 * step)))

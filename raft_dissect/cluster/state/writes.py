@@ -20,7 +20,7 @@ from raft_dissect.values import Place
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, CommitStall, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, CommitStall, ReplicationFact, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.replication.progress import Progress
     from raft_dissect.observed.client_activity import ServerActivity
@@ -76,12 +76,23 @@ def _commit_stalls(facts: ClusterFacts, evidence: Evidence, progresses: Sequence
 
 def _lags(facts: ClusterFacts, evidence: Evidence, progresses: Sequence[Progress]) -> Iterator[WriteDoubt]:
     """Yield the responding followers that may have a backlog, which a few more seconds would show."""
-    pairs = [(pair.leader, pair.follower, pair.lag) for pair in facts.replication if pair.behind and pair.responded]
+    end, behind = evidence.end, (pair for pair in facts.replication if pair.behind and pair.responded)
+    pairs = [
+        (pair.leader, pair.follower, unproven_lag_seconds(pair.lag, end) or _waited(pair, facts)) for pair in behind
+    ]
+    unread = lags_without_requests(progresses, end)
+    pairs += [(leader, follower, unproven_lag_seconds(lags, end)) for leader, follower, lags in unread]
     slow = {name for name, run in current_slow_stores(facts).items() if run.is_repeated}  # named as slow instead
-    for leader, follower, lags in (*pairs, *lags_without_requests(progresses, evidence.end)):
+    for leader, follower, seconds in pairs:
         is_current = facts.current_leader is not None and facts.current_leader.leader == leader and follower not in slow
-        if is_current and is_sending(facts, follower) and (seconds := unproven_lag_seconds(lags, evidence.end)):
+        if is_current and is_sending(facts, follower) and seconds:
             yield WriteDoubt("behind", seconds, follower, is_repeated=seconds * 1e9 >= thresholds.FAILING_NS)
+
+
+def _waited(pair: ReplicationFact, facts: ClusterFacts) -> float | None:
+    """Return the seconds for which a follower has lacked an entry, if it is overdue. A few large ones take long."""
+    waited_ns = 0 if pair.behind_since_ns is None else pair.last.time_ns - pair.behind_since_ns
+    return waited_ns / 1e9 if waited_ns >= facts.timing.following_ns else None
 
 
 def with_estimated_writes(facts: ClusterFacts, evidence: Evidence, links: Iterable[EncryptedLink]) -> ClusterFacts:
