@@ -129,4 +129,8 @@ def test_a_host_names_its_disk_only_from_the_second_blocked_write(capture, at, p
 
 
 def test_a_stand_by_that_has_just_returned_leaves_the_cluster_healthy(capture):
-    assert run("health", capture(host(1, ("voter", "standby", "voter")), _restarted(5), seconds=5)).code == 0
+    third_voter = Script()
+    for time in range(0, 5000, 100):
+        third_voter.at(time).append(1, 4, 2, (1, 1)).result(4, 1, 2, 1)
+    packets = numbered(by_time([*_restarted(5), *third_voter.packets()]))
+    assert run("health", capture(host(1, ("voter", "standby", "voter", "voter")), packets, seconds=5)).code == 0
