@@ -9,6 +9,7 @@ from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.leadership.timeouts import MAX_HEARTBEATS
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
+from raft_dissect.cluster.thresholds import IN_FLIGHT_NS
 from raft_dissect.diagnosis.addresses import unresolved_members
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.missing import STATES, seconds_of
@@ -258,10 +259,17 @@ def _is_explained(facts: ClusterFacts, gap: LeaderUnknown) -> bool:
 
 
 def _ends_of_faults(facts: ClusterFacts, gap: LeaderUnknown) -> list[Place | None]:
-    """Return the end of each absence and link fault that overlaps a period; None for an ongoing one."""
-    ends = [found.unwatched or found.ended for found in facts.absences if found.overlaps(gap.first, gap.last)]
+    """Return the end of each absence and link fault that may explain a period; None for an ongoing one."""
+    absences = (found for found in facts.absences if found.overlaps(gap.first, gap.last))
+    ends = [found.unwatched or found.ended for found in absences if not _follows(found, gap, facts)]
     faults = (fault for fault in facts.link_faults if fault.place <= gap.last)
     return ends + [fault.ended for fault in faults if fault.ended is None or fault.ended >= gap.first]
+
+
+def _follows(absence: Absence, gap: LeaderUnknown, facts: ClusterFacts) -> bool:
+    """Whether an absence began only as a period ended, and is not known to be that of the last leader."""
+    before, is_late = facts.leader_at(gap.first), gap.last.time_ns - absence.begun.time_ns < IN_FLIGHT_NS
+    return is_late and before is not None and before.leader != absence.server
 
 
 def _worst_loss(facts: ClusterFacts, gap: LeaderUnknown, moments: Sequence[Place]) -> Iterator[Finding]:
