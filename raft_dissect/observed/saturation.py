@@ -14,7 +14,7 @@ LASTING_NS = 6_000_000_000
 MIN_TRANSFER_BYTES = 32 * 1024
 
 
-class Transfer(NamedTuple):
+class BulkTransfer(NamedTuple):
     """A long run that has ended."""
 
     first: Place
@@ -37,7 +37,7 @@ class Saturation:
         """The first segment of the run, and the time of its last progress."""
         self.bytes = self._idle_ns = self._resent = 0
         self._is_drained = True
-        self.finished: Transfer | None = None
+        self.finished: BulkTransfer | None = None
         """The latest earlier run that was a bulk transfer."""
 
     def segment(self, size: int, place: Place, ends_message: bool) -> None:
@@ -46,7 +46,7 @@ class Saturation:
         self._idle_ns += pause_ns * self._is_drained
         if self._is_drained and (pause_ns >= _IDLE_NS or 3 * self._idle_ns > place.time_ns - self.first.time_ns):
             if self.last_ns - self.first.time_ns >= LASTING_NS and self.bytes >= MIN_TRANSFER_BYTES:
-                self.finished = Transfer(self.first, place, self.last_ns, self.bytes)
+                self.finished = BulkTransfer(self.first, place, self.last_ns, self.bytes)
             self.first, self.bytes, self._idle_ns = place, 0, 0
         self.bytes += size
         self.last_ns, self._is_drained = place.time_ns, ends_message

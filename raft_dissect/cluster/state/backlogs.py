@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, Lag, ReplicationFact, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import ObservedConnection
-    from raft_dissect.observed.saturation import Transfer
+    from raft_dissect.observed.saturation import BulkTransfer
 
 _FAR_BEHIND = 1000
 """Lag in entries that counts as a backlog. Under load, a healthy follower lags by a few entries."""
@@ -104,7 +104,9 @@ def _long_message(
     return Backlog(receiver, leader, "transfer", first) if first is not None and is_flowing else None
 
 
-def finished_transfers(facts: ClusterFacts, evidence: Evidence) -> Iterator[tuple[ServerName, ServerName, Transfer]]:
+def finished_transfers(
+    facts: ClusterFacts, evidence: Evidence
+) -> Iterator[tuple[ServerName, ServerName, BulkTransfer]]:
     """Yield the leader, the follower and the latest bulk transfer of each encrypted link that has caught up since."""
     behind = {backlog.follower for backlog in facts.backlogs}
     for leader in dict.fromkeys(found.leader for found in facts.leaders if facts.estimated):
@@ -115,7 +117,7 @@ def finished_transfers(facts: ClusterFacts, evidence: Evidence) -> Iterator[tupl
                 yield leader, link.receiver, latest
 
 
-def _was_interrupted(ends: set[ServerName], transfer: Transfer, facts: ClusterFacts, evidence: Evidence) -> bool:
+def _was_interrupted(ends: set[ServerName], transfer: BulkTransfer, facts: ClusterFacts, evidence: Evidence) -> bool:
     """Whether an outage or a gap in the capture falls into a transfer. A stall inside a message looks like one.
 
     A saturated link loses packets too, but only while the transfer lasts.
