@@ -53,8 +53,8 @@ def until_reached(episode: Episode, facts: ClusterFacts, evidence: Evidence) -> 
 def _unled(
     name: ServerName, leader: Leadership, rounds: Sequence[Place], facts: ClusterFacts, evidence: Evidence
 ) -> Iterator[Episode]:
-    ended = _reached_again(name, leader, rounds, evidence)
-    if not (ended or _is_ongoing(name, rounds, facts, evidence)):
+    episode = _of_series(name, leader, rounds, facts, evidence)
+    if episode is None:
         return
     first, heartbeats = rounds[0], evidence.raft_from(leader.leader, name)
     # Only a capture at the leader shows this server's responses. Elsewhere, one lost heartbeat or a restart explains a
@@ -68,11 +68,30 @@ def _unled(
         return  # heartbeats wait behind a long transfer
     if _is_addressed(name, facts, evidence) and not _is_former_voter(name, leader.leader, rounds, facts, evidence):
         # TCP keeps sending only while data is acknowledged. The heartbeats then merely wait behind that data.
-        is_delivered = heartbeats.sustained_from(first.time_ns, evidence.timing.following_ns) is not None
-        episode = Episode(name, attempts("raft answered", "observer answered"), first, first, ended, "campaign")
+        delivered = heartbeats.sustained_from(first.time_ns, evidence.timing.following_ns)
+        is_delivered = delivered is not None and (episode.ended is None or delivered < rounds[-1])
         is_owed = is_at_leader or facts.configuration is not None
-        is_lost = evidence.sees_tcp and is_owed and (ended or not is_delivered)
-        yield episode.observing("link unanswered") if is_lost else episode
+        yield episode.observing("link unanswered") if evidence.sees_tcp and is_owed and not is_delivered else episode
+
+
+def _of_series(
+    name: ServerName, leader: Leadership, rounds: Sequence[Place], facts: ClusterFacts, evidence: Evidence
+) -> Episode | None:
+    """Return the period of a series of vote requests; None if it is too short, or the server was following.
+
+    Invariant: several rounds that count while they last still count after the last one.
+    """
+    first, last, end_ns, hung_ns = rounds[0], rounds[-1], evidence.end.time_ns, evidence.timing.hung_ns
+    episode = Episode(name, attempts("raft answered", "observer answered"), first, first, None, "campaign")
+    if reached := _reached_again(name, leader, rounds, evidence):
+        return episode._replace(ended=reached)
+    following = evidence.raft_from(name).first_from(last.time_ns + thresholds.TOGETHER_NS)
+    is_overdue = (following or evidence.end).time_ns - last.time_ns > _round_ns(name, following or evidence.end, facts)
+    # A process that wakes up asks for votes just before it responds again.
+    until_ns = last.time_ns if following or is_overdue else end_ns
+    if until_ns - first.time_ns < hung_ns or _was_following(name, rounds, evidence):
+        return None
+    return episode._replace(ended=following, unwatched=last if is_overdue else None)
 
 
 def _reached_again(name: ServerName, leader: Leadership, rounds: Sequence[Place], evidence: Evidence) -> Place | None:
@@ -162,16 +181,13 @@ def is_known_spare(name: ServerName, facts: ClusterFacts) -> bool:
     return any(listed == name and member.role == "spare" for listed, member in facts.listed)
 
 
-def _is_ongoing(name: ServerName, rounds: Sequence[Place], facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether a series of vote requests lasts until the end of the capture, with no other traffic from the server."""
-    first, last, end_ns, sent = rounds[0], rounds[-1], evidence.end.time_ns, evidence.raft_from(name)
-    # A process that wakes up asks for votes just before it responds again.
-    if end_ns - last.time_ns > _round_ns(name, evidence.end, facts) or end_ns - first.time_ns < evidence.timing.hung_ns:
-        return False
-    was_following = sent.sustained_from(last.time_ns - evidence.timing.hung_ns, evidence.timing.hung_ns) is not None
+def _was_following(name: ServerName, rounds: Sequence[Place], evidence: Evidence) -> bool:
+    """Whether a server sent steadily up to its last vote request."""
+    first, last, timers = rounds[0], rounds[-1], evidence.timing
+    steady = evidence.raft_from(name).sustained_from(last.time_ns - timers.hung_ns, timers.hung_ns)
     # With a short election timeout, the requests alone are as frequent as a follower's responses.
-    was_following &= last.time_ns - first.time_ns > len(rounds) * evidence.timing.pause_ns or len(rounds) == 1
-    return not was_following and sent.first_from(last.time_ns + thresholds.TOGETHER_NS) is None
+    are_rare = last.time_ns - first.time_ns > len(rounds) * timers.pause_ns or len(rounds) == 1
+    return steady is not None and steady < last and are_rare
 
 
 def _has_taken_part(name: ServerName, until: Place, facts: ClusterFacts, evidence: Evidence) -> bool:
