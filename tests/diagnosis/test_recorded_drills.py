@@ -91,6 +91,18 @@ def test_an_encrypted_catch_up_stays_in_the_report_once_it_has_finished():
     assert finding["ended"]
 
 
+def test_a_series_of_vote_requests_stays_in_the_report_although_the_leader_responded_to_one():
+    """The capture begins as a partition ends. Server 3 requests votes three times in 8 s, and then follows."""
+    (finding,) = diagnosed(47526, "at2.process.late").alarms
+    assert finding["kind"] == "server_unresponsive"
+    assert finding["ended"]
+
+
+def test_flooded_keep_alives_do_not_make_an_unplugged_leader_the_capture_point():
+    """Its link would then seem to work in one direction. With slow timers, no other packet is due for 30 s."""
+    assert "lost_one_way" not in [event.get("kind") for event in diagnosed(47638, "at1.wire.whole").events]
+
+
 def test_a_candidate_that_is_receiving_a_snapshot_is_not_cut_off():
     assert [finding["kind"] for finding in diagnosed(47110, "at3.health.late").alarms] == ["lagging_follower"]
 

@@ -53,8 +53,10 @@ def capture_point(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
     peers = {link.receiver for link in evidence.links(name) if link.sender == name}
     peers = peers or {client for client, to, route in evidence.contacts if to == name and route.timelines("served")}
     is_silent = evidence.packets(name).first_from(failures[0].place.time_ns + thresholds.IN_FLIGHT_NS) is None
-    is_flooded = is_silent and len(peers) <= 1 and any(failure.sender not in peers for failure in failures)
-    return None if is_flooded else name
+    # Keep-alives are flooded too, and long before any attempt fails.
+    idle = (ends for *ends, route in evidence.contacts if name in ends and not route.timelines("served"))
+    senders = {failure.sender for failure in failures}.union(*idle) - {name}
+    return None if is_silent and len(peers) <= 1 and senders - peers else name
 
 
 def _serving_alone(evidence: Evidence) -> ServerName | None:
