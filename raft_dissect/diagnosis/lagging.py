@@ -51,7 +51,7 @@ def finished_catch_ups(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
             kind="slow_catch_up",
             description=Description(
                 f"{server(follower)} probably took at least {took} to catch up",
-                f"{server(leader)} sent it {size(transfer.bytes)} without a pause",
+                f"{server(leader)} sent it {size(transfer.bytes)} in that time",
             ),
             advice=Advice(f"check the bandwidth from {server(leader)} to {server(follower)}, and the follower's disk"),
             servers=(follower, leader),

@@ -15,7 +15,7 @@ MIN_TRANSFER_BYTES = 32 * 1024
 
 
 class BulkTransfer(NamedTuple):
-    """A long run that has ended."""
+    """A long period, now over, in which a sender had a backlog."""
 
     first: Place
     ended: Place

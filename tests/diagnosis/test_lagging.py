@@ -109,11 +109,13 @@ def test_a_follower_that_is_one_entry_behind_is_up_to_date(tmp_path):
     assert health(written(tmp_path / "c.pcap", replicating(lambda step: 500 + step))).state == "healthy"
 
 
-def resending(sent_to_3):
+def resending(sent_to_3, steps=30, silent_2=()):
     """Leader 1 appends a page every half second, and sends server 3 as many entries as the function says."""
     script = Script()
-    for step in range(30):
-        script.at(500 * step).append(1, 2, 2, (2, step + 1), PAGE).result(2, 1, 2, step + 2)
+    for step in range(steps):
+        script.at(500 * step).append(1, 2, 2, (2, step + 1), PAGE)
+        if step not in silent_2:
+            script.result(2, 1, 2, step + 2)
         script.append(1, 3, 2, (2, 1), *[PAGE] * sent_to_3(step)).result(3, 1, 2, 1)
     return sealed(script.packets(), None)
 
@@ -132,6 +134,30 @@ def test_inside_tls_the_sizes_show_a_follower_that_stores_nothing(tmp_path, sent
     backlogs = analyze(file).estimated[0].backlogs
     assert [(backlog.follower, backlog.evidence) for backlog in backlogs] == [("10.0.0.3", kind) for kind in evidence]
     assert health(file).state == ("degraded" if evidence else "healthy")
+
+
+@pytest.mark.parametrize(
+    "sent_to_3",
+    [
+        pytest.param(lambda step: 3 + step // 2 if step < 30 else 1, id="resent"),
+        pytest.param(lambda step: 5 if step < 30 else 1, id="surplus"),
+        pytest.param(lambda step: 50 if step in (2, 14, 26) else 1, id="snapshots"),
+    ],
+)
+def test_inside_tls_a_lag_stays_reported_after_it_has_ended(tmp_path, sent_to_3):
+    during = analyze(written(tmp_path / "a.pcap", resending(sent_to_3)))
+    assert [(found.kind, found.servers[0]) for found in during.findings] == [("lagging_follower", "10.0.0.3")]
+    file = written(tmp_path / "b.pcap", resending(sent_to_3, steps=80))
+    (finding,) = analyze(file).findings
+    assert (finding.kind, finding.servers[0]) == ("slow_catch_up", "10.0.0.3")
+    assert 12 <= (finding.ended.time_ns - finding.evidence[0].time_ns) / 1e9 <= 17
+    assert health(file).state == "healthy"
+
+
+def test_inside_tls_a_follower_that_was_away_is_no_measure_for_another(tmp_path):
+    """Server 3 gets five pages at a time for 15 s. Server 2 gets fewer, but responds to none of them."""
+    packets = resending(lambda step: 5 if 10 <= step < 40 else 1, steps=80, silent_2=range(10, 40))
+    assert [found.servers[0] for found in analyze(written(tmp_path / "c.pcap", packets)).findings] == ["10.0.0.2"]
 
 
 @pytest.mark.parametrize(("ends_message", "seconds"), [(False, 9.9), (True, 0)])

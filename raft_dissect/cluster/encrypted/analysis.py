@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.encrypted.backlogs import backlogs
+from raft_dissect.cluster.encrypted.backlogs import backlogs, finished
 from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Leadership, LeaderUnknown, ServerFact, Silence
 from raft_dissect.cluster.leadership.timeouts import DQLITE, from_heartbeat
 from raft_dissect.cluster.network.evidence import Evidence, RaftLink, topology
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import Backlog, LeaderlessEnd, ServerName, Unreached
     from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.observed.observations import Observations
+    from raft_dissect.observed.saturation import BulkTransfer
     from raft_dissect.tls.estimates.links import EncryptedLink
     from raft_dissect.tls.estimates.traffic import EncryptedTraffic
 
@@ -88,6 +89,7 @@ class EncryptedAnalysis:
             Place(end_ns, 0),
             self._timing,
             self._is_bulk,
+            partial(self._finished, end_ns),
         )
 
     def facts(self, end_ns: int, *, since_ns: int | None = None) -> ClusterFacts:
@@ -131,6 +133,10 @@ class EncryptedAnalysis:
     def _is_bulk(self, sender: ServerName, receiver: ServerName) -> bool:
         links = (link for link in self._links if (link.sender, link.receiver.host) == (sender, receiver))
         return any(link.last.time_ns - link.last_turn_ns > self._timing.following_ns for link in links)
+
+    def _finished(self, end_ns: int, leader: ServerName) -> Iterator[tuple[ServerName, BulkTransfer]]:
+        links = [link for link in self._links if link.sender == leader]
+        return ((link.receiver.host, transfer) for link in links for transfer in finished(link, links, end_ns))
 
     def _leaderships(self, end_ns: int) -> Iterator[Leadership]:
         for leader in leaders(self._links, self._interval_ns) if self.is_confirmed else ():

@@ -7,12 +7,13 @@ snapshot after another.
 
 from __future__ import annotations
 
-from itertools import pairwise, takewhile
+from itertools import dropwhile, groupby, islice, pairwise, takewhile
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import Backlog
 from raft_dissect.observed.life_signs import LifeSigns
-from raft_dissect.observed.saturation import LASTING_NS, MIN_TRANSFER_BYTES
+from raft_dissect.observed.saturation import LASTING_NS, MIN_TRANSFER_BYTES, BulkTransfer
+from raft_dissect.tls.estimates.throughput import MAX_SECONDS
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint, Place
 
@@ -65,6 +66,41 @@ def backlogs(
             found[backlog.follower] = backlog
     for backlog in found.values():
         yield _compared(backlog, [link for link in usual if link.receiver.host not in found], end_ns)
+
+
+def finished(link: EncryptedLink, links: Sequence[EncryptedLink], end_ns: int) -> Iterator[BulkTransfer]:
+    """Yield the latest backlogs of a follower that have ended. `links` are all those of its leader."""
+    yield from filter(None, (held.saturation.finished for held in link.latest if held.saturation))
+    for other in (other for other in links if other is not link):
+        yield from islice(_past_surpluses(link, other, end_ns), 1)
+    if snapshots := _lone_transfers(link, links, end_ns, is_latest=False):
+        first, last = snapshots[-1].first, snapshots[0].last
+        yield BulkTransfer(first, last, last.time_ns, sum(burst.bytes for burst in snapshots))
+
+
+def _past_surpluses(link: EncryptedLink, other: EncryptedLink, end_ns: int) -> Iterator[BulkTransfer]:
+    """Yield the periods, latest first, in which a follower got much more data than another that was up to date."""
+    until_ns = end_ns - end_ns % (_STEP * SECOND_NS)  # the intervals must not shift from one poll to the next
+    pairs = zip(link.throughput.back_from(until_ns, _STEP), other.throughput.back_from(until_ns, _STEP), strict=True)
+    ended = None
+    for is_surplus, group in groupby(islice(pairs, MAX_SECONDS // _STEP), key=_exceeds):
+        steps = [own for own, _ in group]
+        first = steps[-1].first
+        if is_surplus and len(steps) >= _MIN_STEPS and first and ended and _kept_up(other, first, ended):
+            yield BulkTransfer(first, ended, (steps[0].first or first).time_ns, sum(step.bytes for step in steps))
+        ended = first
+
+
+def _kept_up(link: EncryptedLink, first: Place, last: Place) -> bool:
+    """Whether a follower responded throughout a period, and its link was not the limit of what it received."""
+    if link.reverse is None:
+        return False
+    runs = [held.saturation for held in link.latest if held.saturation]
+    bulk = [(run.first, run.last_ns) for run in (*runs, *(run.finished for run in runs)) if run]
+    if any(since <= last and until_ns >= max(first.time_ns, since.time_ns + LASTING_NS) for since, until_ns in bulk):
+        return False
+    responses = LifeSigns([link.reverse.responses.timeline().joined(_STEP * SECOND_NS)], last.time_ns + _STALL_NS)
+    return responses.first_gap(first.time_ns + _STEP * SECOND_NS, last.time_ns - _STEP * SECOND_NS) is None
 
 
 def transfers(traffic: EncryptedTraffic, observations: Observations, end_ns: int) -> Iterator[tuple[int, Backlog]]:
@@ -144,9 +180,23 @@ def _resent(link: EncryptedLink, end_ns: int) -> Backlog | None:
 
 def _snapshots(link: EncryptedLink, links: Sequence[EncryptedLink], end_ns: int) -> Backlog | None:
     """Return a backlog if only this follower receives repeated large transfers, and the next one is not overdue."""
+    if not (lone := _lone_transfers(link, links, end_ns, is_latest=True)):
+        return None
+    pause_ns = lone[0].first.time_ns - lone[1].last.time_ns
+    is_due = end_ns - lone[0].last.time_ns <= min(2 * pause_ns, _SNAPSHOT_TIMEOUT_NS) + _STALL_NS
+    return _of_bursts(link, "snapshots", lone) if is_due else None
+
+
+def _lone_transfers(
+    link: EncryptedLink, links: Sequence[EncryptedLink], end_ns: int, *, is_latest: bool
+) -> list[Burst]:
+    """Return the last series of large transfers that no other follower needed, latest first.
+
+    With `is_latest`, no ordinary large transfer may have followed it.
+    """
     large = [burst for burst in reversed(link.bursts()) if burst.bytes >= _MIN_SNAPSHOT_BYTES][:_MAX_SNAPSHOTS]
     if len(large) < _MIN_SNAPSHOTS:
-        return None
+        return []
     others = [other for other in links if other is not link]
     theirs = [burst for other in others for burst in other.bursts()]
     # A follower that is away is sent nothing, whatever the others need.
@@ -156,12 +206,10 @@ def _snapshots(link: EncryptedLink, links: Sequence[EncryptedLink], end_ns: int)
         is_compared = responses.within(burst.first.time_ns - _STALL_NS, burst.last.time_ns) is not None
         return is_compared and not any(_is_alike(burst, other) for other in theirs)
 
-    lone = list(takewhile(is_lone, large))
+    lone = list(takewhile(is_lone, large if is_latest else dropwhile(lambda burst: not is_lone(burst), large)))
     if len(lone) < _MIN_SNAPSHOTS or lone[0].last.time_ns - lone[-1].first.time_ns < LASTING_NS:
-        return None
-    pause_ns = lone[0].first.time_ns - lone[1].last.time_ns
-    is_due = end_ns - lone[0].last.time_ns <= min(2 * pause_ns, _SNAPSHOT_TIMEOUT_NS) + _STALL_NS
-    return _of_bursts(link, "snapshots", lone) if is_due and pause_ns <= 2 * _SNAPSHOT_TIMEOUT_NS else None
+        return []
+    return lone if lone[0].first.time_ns - lone[1].last.time_ns <= 2 * _SNAPSHOT_TIMEOUT_NS else []
 
 
 def _is_alike(burst: Burst, other: Burst) -> bool:

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from raft_dissect.observed.client_activity import ServerActivity
     from raft_dissect.observed.hardware import Claim
     from raft_dissect.observed.observations import Connections, EvidenceKind, Observations, ObservedConnection
+    from raft_dissect.observed.saturation import BulkTransfer
     from raft_dissect.util.percentiles import Spread
     from raft_dissect.values import ProcessEvent
     from raft_dissect.values.members import MemberList
@@ -66,13 +67,17 @@ class Evidence:
         end: Place,
         timing: Timing,
         is_bulk: Callable[[ServerName, ServerName], bool],
+        finished_transfers: Callable[[ServerName], Iterable[tuple[ServerName, BulkTransfer]]] = lambda _: (),
     ) -> None:
-        """`is_bulk(sender, receiver)` is true while a long message is in transit, so that no response is due yet."""
+        """`is_bulk(sender, receiver)` is true while a long message is in transit, so that no response is due yet.
+
+        `finished_transfers(leader)` yields the followers that encrypted traffic shows to have caught up.
+        """
         self._observations = observations
         self._links, self.directory = where
         self.end = end
         self.timing = timing
-        self.is_bulk = is_bulk
+        self.is_bulk, self.finished_transfers = is_bulk, finished_transfers
         self.sees_tcp = observations.sees_tcp
         self.sees_tls_hellos = observations.sees_tls_hellos
         self.sees_aborts = observations.sees_aborts

@@ -110,11 +110,12 @@ def finished_transfers(
     """Yield the leader, the follower and the latest bulk transfer of each encrypted link that has caught up since."""
     behind = {backlog.follower for backlog in facts.backlogs}
     for leader in dict.fromkeys(found.leader for found in facts.leaders if facts.estimated):
-        for link in (link for link in evidence.links(leader) if link.sender == leader and link.receiver not in behind):
-            runs = (held.saturation.finished for held in link.connections.open if held.saturation)
-            latest = max(filter(None, runs), default=None)
-            if latest and not _was_interrupted({leader, link.receiver}, latest, facts, evidence):
-                yield leader, link.receiver, latest
+        latest = {
+            follower: transfer
+            for follower, transfer in sorted(evidence.finished_transfers(leader), key=lambda found: found[1].ended)
+            if follower not in behind and not _was_interrupted({leader, follower}, transfer, facts, evidence)
+        }
+        yield from ((leader, *found) for found in latest.items())
 
 
 def _was_interrupted(ends: set[ServerName], transfer: BulkTransfer, facts: ClusterFacts, evidence: Evidence) -> bool:

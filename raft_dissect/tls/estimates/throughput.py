@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.values import Place
 
-_MAX_SECONDS = 600
+MAX_SECONDS = 600
 
 
 class Usage(NamedTuple):
@@ -30,8 +30,8 @@ class Throughput:
 
     def __init__(self) -> None:
         # Parallel columns, because an object for each second would cost more than its heartbeats.
-        self._firsts: deque[Place] = deque(maxlen=_MAX_SECONDS)
-        self._bytes: deque[int] = deque(maxlen=_MAX_SECONDS)
+        self._firsts: deque[Place] = deque(maxlen=MAX_SECONDS)
+        self._bytes: deque[int] = deque(maxlen=MAX_SECONDS)
         self._until_ns = -NEVER_NS
         """The end of the latest second."""
 
