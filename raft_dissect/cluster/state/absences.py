@@ -341,15 +341,13 @@ def _merged(found: Iterable[Absence]) -> list[Absence]:
             continue
         ended = _later_end(last.ended, absence.ended)
         reached = max(filter(None, (last.reached, absence.reached)), default=None)
-        # What one episode rules out, or proves about the link, holds for the whole absence.
+        # What one episode rules out holds for the whole absence.
         if (
             last.evidence == "isolated"
             and absence.evidence not in ("isolated", "campaign")
             and absence.kind != "cut_off"
         ):
             last = last._replace(kind=absence.kind, evidence=absence.evidence, causes=absence.causes)
-        elif last.evidence != "isolated" and (absence.kind == "cut_off" or _narrows(absence, last)):
-            last = last._replace(kind=absence.kind, causes=absence.causes)
         elif last.is_vague and (last.evidence, absence.evidence) == ("silence", "campaign"):
             last = last._replace(evidence=absence.evidence, causes=absence.causes)
         shown = _later_end(last.unwatched or last.ended, absence.unwatched or absence.ended)
@@ -360,11 +358,6 @@ def _merged(found: Iterable[Absence]) -> list[Absence]:
 def _later_end(first: Place | None, second: Place | None) -> Place | None:
     """None stands for a period that has not ended."""
     return first and second and max(first, second)
-
-
-def _narrows(later: Absence, earlier: Absence) -> bool:
-    """Whether a later part of an absence confirms one of the causes that an earlier part left open."""
-    return later.kind == earlier.kind and len(later.causes) == 1 and later.causes[0] in earlier.causes
 
 
 def _outside(absence: Absence, others: Iterable[Absence]) -> Iterator[Absence]:

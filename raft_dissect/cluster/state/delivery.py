@@ -56,8 +56,7 @@ class Delivery:
         # A server that loads its log ignores requests that were delivered.
         is_starting = self._is_starting(asked or shown, until) or self._may_have_exited(begun, until)
         if evidence.sees_tcp and self._raft.within(first_ns, min(until.time_ns - thresholds.TOGETHER_NS, soon_ns)):
-            is_busy = is_starting or self._resumes_leading(begun)
-            return episode.observing("raft answered") if is_busy else episode.observing(*_ASKS_FOR_VOTES)
+            return episode.observing("raft answered") if is_starting else episode.observing(*_ASKS_FOR_VOTES)
         if not evidence.packets(self._name).within(due_ns, max(due_ns + thresholds.IN_FLIGHT_NS, last_ns)):
             return episode
         is_delivered = is_stalled or (self._receives(begun, ended) and not self._may_be_in_backoff(begun, until))
@@ -79,11 +78,6 @@ class Delivery:
             and (connection.is_acknowledged or (connection.found or self._end).time_ns <= due_ns)
             for connection in held
         )
-
-    def _resumes_leading(self, begun: Place) -> bool:
-        """Whether the server sends heartbeats from `begun` on, as a deposed leader does when it wakes up."""
-        own = (leadership.first for leadership in self._facts.leaders if leadership.leader == self._name)
-        return any(abs(first.time_ns - begun.time_ns) <= thresholds.TOGETHER_NS for first in own)
 
     def _stalled(self, begun: Place, until: Place) -> bool:
         """Whether the server left a handshake unanswered. The response to the very latest may still be in flight."""
@@ -154,7 +148,7 @@ class Delivery:
 
         That looks like a hang until the server leaves a handshake unanswered, or its connection proves to be idle.
         """
-        if self._was_disconnected(until) or self._was_unreachable(begun, until) or self._has_lost_segment(begun):
+        if self._was_disconnected(until) or self._has_lost_segment(begun):
             return True
         first = self._evidence.raft_to(self._name).first_from(self._evidence.since_ns)
         if first is None or self._raft.last_until(begun.time_ns) is not None:
@@ -163,14 +157,6 @@ class Delivery:
             return True  # it served clients without responding to requests
         is_long = until.time_ns - first.time_ns >= thresholds.BACKOFF_NS
         return not (is_long or self.has_idle_connection())
-
-    def _was_unreachable(self, begun: Place, until: Place) -> bool:
-        """Whether a short silence began as a link to the server recovered. Each direction has its own backoff."""
-        inbound = (lost for lost in self._facts.unreached if lost.receiver == self._name)
-        return until.time_ns - begun.time_ns < thresholds.BACKOFF_NS and any(
-            lost.ended and lost.place < begun and abs(begun.time_ns - lost.ended.time_ns) <= self._timing.pause_ns
-            for lost in inbound
-        )
 
     def _has_lost_segment(self, begun: Place) -> bool:
         """Whether the silence began with a hole in the server's own stream, behind which its messages are waiting."""

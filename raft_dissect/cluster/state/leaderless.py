@@ -162,7 +162,7 @@ class _Periods:
             return True
         if not facts.confirmed or not self._is_observed(gap) or _is_flooded(facts, gap):
             return False
-        if not (members.all_vote and members.lacking) and not _is_witnessed(facts, gap, evidence):
+        if not (members.all_vote and members.lacking) and not _is_witnessed(facts, gap):
             return False
         return _lacks_voters(facts, members, gap) if members.surplus_voters < 0 else _has_voters(facts, members, gap)
 
@@ -308,24 +308,14 @@ def _is_flooded(facts: ClusterFacts, gap: Leaderless) -> bool:
     )
 
 
-def _is_witnessed(facts: ClusterFacts, gap: Leaderless, evidence: Evidence | None) -> bool:
+def _is_witnessed(facts: ClusterFacts, gap: Leaderless) -> bool:
     """Whether the capture would show a new leader. One at a spare or a dead leader shows only failed connections."""
     first = min(filter(None, (server.first_seen for server in facts.servers)), default=None)
     if gap.begins and facts.leaders and first and gap.last.time_ns - first.time_ns < facts.timing.following_ns:
         return False  # Raft traffic began with the leader, as it does when a spare is promoted
     leader = facts.leader_at(gap.first)
     down = {absence.server for absence in facts.absences if absence.kind == "down" and absence.ended is None}
-    since_ns = gap.first.time_ns + facts.timing.following_ns
-    active = [server.name for server in facts.servers if server.last_seen and server.last_seen.time_ns > since_ns]
-    is_active = any(evidence is None or _reaches_a_peer(name, since_ns, facts, evidence) for name in active)
-    return leader is None or leader.leader not in down or is_active or not _was_captured_at(leader.leader, facts)
-
-
-def _reaches_a_peer(name: ServerName, since_ns: int, facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether a server sent Raft traffic to a running peer. A switch floods the packets for an unreachable one."""
-    failed = {absence.server for absence in facts.absences if absence.kind in ("down", "gone") and not absence.ended}
-    peers = {link.receiver for link in evidence.links(name) if link.sender == name} - failed
-    return any(evidence.raft_from(name, peer).first_from(since_ns) for peer in peers)
+    return leader is None or leader.leader not in down or not _was_captured_at(leader.leader, facts)
 
 
 def _was_captured_at(name: ServerName, facts: ClusterFacts) -> bool:

@@ -74,7 +74,7 @@ def link_faults(facts: ClusterFacts, failed: Sequence[Outage], evidence: Evidenc
     """Return the faults of links in chronological order. A link needs a route, and two addresses that are certain."""
     failed = [outage for outage in failed if not any(_is_unrouted(outage, facts, view) for view in facts.hosts)]
     losses = lossy_links(facts, evidence)
-    found = (*losses, *_blocked_links(facts, failed, losses, evidence), *_silent_links(facts, evidence))
+    found = (*losses, *_blocked_links(facts, failed, losses, evidence))
     faults = [fault for fault in found if not any(_is_misaddressed(fault, doubt) for doubt in facts.rebindings)]
     return tuple(sorted(with_forgotten(faults, facts.unreached, evidence), key=lambda fault: fault.place))
 
@@ -407,32 +407,6 @@ def _is_overtaken(outage: Outage, evidence: Evidence) -> bool:
     selective = evidence.at_port(receiver, "selective", sender).within(first_ns - thresholds.TOGETHER_NS, failed_ns)
     accepted = evidence.at_port(receiver, "accepted", sender).within(first_ns + thresholds.TOGETHER_NS, failed_ns)
     return selective is not None and accepted is not None
-
-
-def _silent_links(facts: ClusterFacts, evidence: Evidence) -> Iterator[LinkFault]:
-    """Yield the links of a leader that carried no packets at all, while the leader kept running and was replaced.
-
-    A blackhole route drops packets before they reach the interface, so there are no failed attempts to capture.
-    """
-    for interval in facts.leaderless:
-        leader = facts.leader_at(interval.first)
-        if leader is None or interval.ended_by != "elected" or interval.cause == "transfer" or not evidence.sees_tcp:
-            continue
-        name = leader.leader
-        if not evidence.at_port(name, "served").first_from(interval.first.time_ns):
-            continue
-        gap = evidence.raft_from(name).gap_at(interval.first.time_ns)
-        if gap is None or gap.until is None or gap.until <= interval.last:
-            continue
-        inside = interval.first.time_ns + thresholds.TOGETHER_NS, gap.until.time_ns - thresholds.TOGETHER_NS
-        peers = {link.receiver for link in evidence.links(name) if link.sender == name}
-        serves = evidence.at_port(name, "served").within(*inside)
-        is_addressed = any(evidence.at_port(name, "sent", peer).within(*inside) for peer in peers)
-        is_tried = any(failure.receiver == name and failure.last > interval.first for failure in facts.unreached)
-        if serves and len(peers) > 1 and not is_addressed and not is_tried and interval.seconds >= 1:
-            for peer in sorted(peers, key=str):
-                for ends in ((name, peer), (peer, name)):
-                    yield LinkFault(*ends, "blocked", interval.first, interval.last, gap.until, 0)
 
 
 def _is_misaddressed(fault: LinkFault, rebinding: Rebinding) -> bool:

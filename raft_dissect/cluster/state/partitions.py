@@ -38,7 +38,7 @@ def cut_off(facts: ClusterFacts, observers: Observers, evidence: Evidence) -> It
             yield Episode(peer, attempts("link unanswered"), fault.place, fault.place, fault.ended, "isolated")
             continue
         name = hub if is_alone else _without_leader(fault, hub, facts, evidence)
-        if name is not None and not (is_ambiguous and name == hub) and not _is_reached(name, fault, facts, evidence):
+        if name is not None and not (is_ambiguous and name == hub):
             ended = fault.ended or _follows_another(name, fault, facts, evidence)
             yield Episode(name, attempts("link unanswered", "observer answered"), fault.place, fault.place, ended)
 
@@ -48,18 +48,6 @@ def _may_be_observer(name: ServerName, facts: ClusterFacts, evidence: Evidence) 
     if facts.vantage is not None:
         return name == facts.vantage
     return all(name in contact[:2] for contact in evidence.contacts)
-
-
-def _is_reached(name: ServerName, fault: LinkFault, facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether a newer leader's heartbeats reach a silent server, so that no blocked link explains its silence."""
-    leader = _leader_until(facts, fault.ended or evidence.end)
-    if leader is None or leader.first < fault.place or leader.leader in (fault.sender, fault.receiver):
-        return False
-    is_lost = any({failure.sender, failure.receiver} == {name, leader.leader} for failure in facts.unreached)
-    since_ns = leader.first.time_ns
-    heartbeats = evidence.raft_from(leader.leader, name).sustained_from(since_ns, thresholds.RETRY_NS)
-    is_silent = evidence.raft_from(name).first_from(since_ns) is None
-    return heartbeats is not None and is_silent and not is_lost
 
 
 def _peers(name: ServerName, faults: Iterable[LinkFault]) -> set[ServerName]:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.facts import ListMismatch, Roster, ServerFact
 from raft_dissect.cluster.facts.hosts import ListedServer
 from raft_dissect.cluster.servers.directory import hosts_of
+from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.quorum import has_unmatched_names
 from raft_dissect.util.addresses import is_literal, split
 from raft_dissect.values import Member, Place
@@ -205,6 +206,4 @@ def _exceeds_role(name: ServerName, member: Member, facts: ClusterFacts, evidenc
 
 def _follows(name: ServerName, facts: ClusterFacts) -> bool:
     """Whether a server still responds to a leader. A candidate may simply not have learned of its demotion."""
-    seen, end = facts.last_seen(name), facts.end
-    is_recent = seen is not None and end is not None and end.time_ns - seen.time_ns <= facts.timing.following_ns
-    return is_recent and all(election.candidate != name for election in facts.elections)
+    return is_sending(facts, name) and all(election.candidate != name for election in facts.elections)
