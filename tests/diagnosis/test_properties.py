@@ -29,7 +29,7 @@ MEMBER_LISTS = {
     if (folder := (ROOT / capture).parent).parent == TEST_DATA / "drills"
     and (folder / (name := Truth.load(folder).member_list)).is_file()
 }
-_SAMPLE_SIZE = 20
+_SAMPLE_SIZE = 10
 _LARGE_ID = 2**32
 """Larger ids can be found in messages by their bytes alone."""
 

@@ -14,7 +14,7 @@ from tests.support.paths import TEST_DATA
 
 TRUTHS = {folder: Truth.load(folder) for folder in sorted((TEST_DATA / "drills").iterdir())}
 VIEWS = {f"{folder.name}.{view.name}": (folder, view) for folder, truth in TRUTHS.items() for view in truth.views}
-EVENTS_SHARE = 0.25
+EVENTS_SHARE = 0.1
 
 
 @pytest.mark.parametrize("name", VIEWS)

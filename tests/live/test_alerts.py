@@ -57,12 +57,12 @@ def values(file: str | Path, name: str, since: int = 0) -> list[float | None]:
     ("file", "since"),
     [
         (UNPLUGGED, 25),
-        ("outages/hung.whole.pcapng.xz", 25),
-        ("outages/isolated.whole.pcapng.xz", 25),
+        pytest.param("outages/hung.whole.pcapng.xz", 25, marks=thorough),
+        pytest.param("outages/isolated.whole.pcapng.xz", 25, marks=thorough),
         ("outages/killed.late.pcapng.xz", 10),
         pytest.param("outages/unplugged.late.pcapng.xz", 30, marks=thorough),  # its first attempt comes after 21 s
-        ("drills/0104-go-tls-3-drop-leader/at1.process+wire.late.pcapng.gz", 15),
-        ("drills/0136-lxd-3-unplug-follower/at2.process+wire.whole.pcapng.gz", 25),
+        pytest.param("drills/0104-go-tls-3-drop-leader/at1.process+wire.late.pcapng.gz", 15, marks=thorough),
+        pytest.param("drills/0136-lxd-3-unplug-follower/at2.process+wire.whole.pcapng.gz", 25, marks=thorough),
         ("drills/0815-go-tls-4-unplug-followers/at1.process.whole.pcapng.gz", 30),
         ("drills/1218-go-tls-3-unplug-leader+kill-follower/at3.wire.pcap.gz", 30),
     ],

@@ -20,6 +20,7 @@ from tests.support.build.packets import START
 from tests.support.drive.command import run
 from tests.support.drive.recording import manifests, outages, record
 from tests.support.drive.scrapes import ANYWHERE, Scrape
+from tests.support.effort import thorough
 from tests.support.paths import TEST_DATA
 
 if TYPE_CHECKING:
@@ -74,7 +75,9 @@ WHILE_RUNNING: dict[str, Damage] = {
 }
 
 
-@pytest.mark.parametrize("second", [3, 12], ids=["before the incident", "during the incident"])
+@pytest.mark.parametrize(
+    "second", [pytest.param(3, marks=thorough), 12], ids=["before the incident", "during the incident"]
+)
 @pytest.mark.parametrize("damage", WHILE_RUNNING)
 def test_recording_continues_after_files_are_removed(damage: str, second: int, tmp_path: Path) -> None:
     folder = tmp_path / "recorder"
