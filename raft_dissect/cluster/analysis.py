@@ -53,7 +53,7 @@ from raft_dissect.values.steady import lasting
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import LeaderUnknownCause, PathFact, ServerName
     from raft_dissect.cluster.inspected import Inspected
@@ -63,6 +63,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.state.server_states import ClusterState
     from raft_dissect.cluster.timing import Timing
     from raft_dissect.cluster.tracking import Hook, Tracker
+    from raft_dissect.observed.saturation import BulkTransfer
     from raft_dissect.values import Event, Stream, StreamEnd
     from raft_dissect.values.batches import MessageBatch
 
@@ -387,7 +388,13 @@ class Analysis:
 
     def _evidence(self, end_ns: int, timers: Timing) -> Evidence:
         is_bulk = partial(self._is_bulk, end_ns, timers.following_ns)
-        return Evidence(self.paths.observations, self.paths.topology(), Place(end_ns, 0), timers, is_bulk)
+        where = self.paths.topology()
+        return Evidence(self.paths.observations, where, Place(end_ns, 0), timers, is_bulk, self._recoveries)
+
+    def _recoveries(self, leader: ServerName) -> Iterator[tuple[ServerName, BulkTransfer]]:
+        for progress in self.replication.progresses():
+            if progress.recoveries.latest is not None and progress.leader.name == leader:
+                yield progress.follower.name, progress.recoveries.latest
 
     def _timeout(self) -> ElectionTimeout:
         servers = self.servers.all()

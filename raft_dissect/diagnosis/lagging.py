@@ -43,16 +43,18 @@ def lagging_followers(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def finished_catch_ups(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Yield the latest catch-up of each follower in encrypted traffic, which has no readable rejections."""
+    """Yield the latest catch-up of each follower that no readable rejection shows."""
     for leader, follower, transfer in finished_transfers(facts, evidence):
         took = duration((transfer.last_ns - transfer.first.time_ns) / SECOND_NS)
+        if transfer.bytes is None:
+            text = Description(f"{server(follower)} took at least {took} to catch up with {server(leader)}")
+        else:
+            sent = f"{server(leader)} sent it {size(transfer.bytes)} in that time"
+            text = Description(f"{server(follower)} probably took at least {took} to catch up", sent)
         yield Finding.of(
             severity="note" if _is_expected(follower, transfer.ended, facts) else "warning",
             kind="slow_catch_up",
-            description=Description(
-                f"{server(follower)} probably took at least {took} to catch up",
-                f"{server(leader)} sent it {size(transfer.bytes)} in that time",
-            ),
+            description=text,
             advice=Advice(f"check the bandwidth from {server(leader)} to {server(follower)}, and the follower's disk"),
             servers=(follower, leader),
             evidence=(transfer.first, transfer.ended),

@@ -19,9 +19,10 @@ class BulkTransfer(NamedTuple):
 
     first: Place
     ended: Place
-    """The first segment after it."""
+    """The first packet that shows its end."""
     last_ns: int
-    bytes: int
+    bytes: int | None = None
+    """The size of the encrypted data; None if readable acknowledgements show the backlog."""
 
 
 class Saturation:

@@ -75,6 +75,20 @@ def test_a_catch_up_that_makes_progress_has_an_estimate_and_blames_no_disk(tmp_p
     assert "disk" not in finding.text + finding.advice
 
 
+def test_a_catch_up_without_rejections_stays_reported_after_it_has_finished(tmp_path):
+    """Server 3 starts 120 entries behind and gains ten a second."""
+    file = written(tmp_path / "c.pcap", replicating(lambda step: min(380 + 2 * step, 500 + step)))
+    (finding,) = analyze(file).findings
+    assert (finding.kind, finding.servers[0]) == ("slow_catch_up", 3)
+    assert finding.ended
+    assert health(file).state == "healthy"
+
+
+def test_acknowledgements_that_arrive_at_once_after_a_stall_are_no_catch_up(tmp_path):
+    file = written(tmp_path / "c.pcap", replicating(lambda step: 520 if 30 <= step < 100 else 490 + step))
+    assert "slow_catch_up" not in [finding.kind for finding in analyze(file).findings]
+
+
 def pipelined(responses):
     """For 30 s leader 1 sends both followers ten entries a second. Server 3 responds only at the given steps."""
     script = Script()
@@ -152,6 +166,18 @@ def test_inside_tls_a_lag_stays_reported_after_it_has_ended(tmp_path, sent_to_3)
     assert (finding.kind, finding.servers[0]) == ("slow_catch_up", "10.0.0.3")
     assert 12 <= (finding.ended.time_ns - finding.evidence[0].time_ns) / 1e9 <= 17
     assert health(file).state == "healthy"
+
+
+def test_inside_tls_a_catch_up_outlasts_its_connection():
+    findings = analyze(TEST_DATA / "latency" / "catch-up-then-restart.pcap.xz").findings
+    assert {("slow_catch_up", "10.77.0.2"), ("server_restarted", "10.77.0.2")} <= {
+        (finding.kind, finding.servers[0]) for finding in findings
+    }
+
+
+def test_inside_tls_vote_requests_during_finished_snapshots_show_no_blocked_link():
+    findings = analyze(TEST_DATA / "latency" / "snapshots-end.pcap.xz").findings
+    assert [(finding.kind, finding.servers[0]) for finding in findings] == [("slow_catch_up", "10.77.0.1")]
 
 
 def test_inside_tls_a_follower_that_was_away_is_no_measure_for_another(tmp_path):

@@ -71,7 +71,7 @@ class Evidence:
     ) -> None:
         """`is_bulk(sender, receiver)` is true while a long message is in transit, so that no response is due yet.
 
-        `finished_transfers(leader)` yields the followers that encrypted traffic shows to have caught up.
+        `finished_transfers(leader)` yields the followers that have worked off a backlog.
         """
         self._observations = observations
         self._links, self.directory = where

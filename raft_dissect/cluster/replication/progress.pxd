@@ -5,6 +5,7 @@ import cython
 from raft_dissect.cluster.replication.commits cimport LeaderLog
 from raft_dissect.cluster.replication.extents cimport Extent
 from raft_dissect.cluster.replication.lags cimport Lags
+from raft_dissect.cluster.replication.recoveries cimport Recoveries
 from raft_dissect.cluster.replication.requests cimport Request, PendingRequests
 from raft_dissect.util.percentiles cimport Histogram
 
@@ -36,6 +37,7 @@ cdef class Progress:
     cdef readonly Histogram stores
     cdef readonly object slow
     cdef readonly Lags lags
+    cdef readonly Recoveries recoveries
     cdef readonly list catch_ups
     cdef readonly list replaced
     cdef readonly PendingRequests waiting

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from raft_dissect.cluster.replication.catchups import CatchUpState
 from raft_dissect.cluster.replication.extents import Extent
 from raft_dissect.cluster.replication.lags import Lags
+from raft_dissect.cluster.replication.recoveries import Recoveries
 from raft_dissect.cluster.replication.requests import PendingRequests
 from raft_dissect.observed.slow_writes import SLOW_NS, SlowWrites
 from raft_dissect.util.percentiles import Histogram
@@ -90,6 +91,7 @@ class Progress:
         "match",
         "other_types",
         "pending",
+        "recoveries",
         "replaced",
         "requests",
         "resent_since",
@@ -146,6 +148,7 @@ class Progress:
         """The slow samples of `stores`; None until there is one."""
         self._is_slow = False
         self.lags = Lags()
+        self.recoveries = Recoveries()
         self.catch_ups: list[CatchUpState] = _NOTHING
         self.replaced: list[Overwrite] = _NOTHING
         self.waiting = PendingRequests()
@@ -264,7 +267,7 @@ class Progress:
 
     def _begin(self, term: int) -> None:
         self.term = term
-        self.match = -1
+        self.match = self.recoveries.target = -1
         self.sent_ns = -1
         self.waive_responses()
         if self.catch_ups and self.catch_ups[-1].term != term:  # a rejection can be framed before its request
@@ -322,6 +325,7 @@ class Progress:
         if index > self.match:
             self.match = index
             log.acknowledged(index, time_ns)
+            self.recoveries.acknowledged(index, log.end, time_ns, frame, file)
         if self.catch_ups and not self.catch_ups[-1].over:
             accepted = None if request is None else request.index
             self.catch_ups[-1].accepted(accepted, self.match, log.end, Place(time_ns, frame, file))

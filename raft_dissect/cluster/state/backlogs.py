@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import Backlog
+from raft_dissect.cluster.replication.recoveries import LONG_BEHIND_NS
 from raft_dissect.cluster.state.observer import is_blind
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Place
@@ -26,8 +27,6 @@ _BEYOND_PIPELINE = 20
 _REPEATED = 2
 _LARGE_BYTES = 1 << 20
 """Minimum size of a backlog in bytes. Smaller ones build up during ordinary TCP stalls."""
-_LONG_BEHIND_NS = 5 * SECOND_NS
-"""No working disk takes this long to persist an entry."""
 _TRANSFER_NS = 30 * SECOND_NS
 """On a slow link, a follower with a large backlog may need this long to receive one request and to respond."""
 _IN_TRANSIT_NS = 3 * SECOND_NS
@@ -107,9 +106,9 @@ def _long_message(
 def finished_transfers(
     facts: ClusterFacts, evidence: Evidence
 ) -> Iterator[tuple[ServerName, ServerName, BulkTransfer]]:
-    """Yield the leader, the follower and the latest bulk transfer of each encrypted link that has caught up since."""
+    """Yield the leader, the follower and the latest bulk transfer of each link that has caught up since."""
     behind = {backlog.follower for backlog in facts.backlogs}
-    for leader in dict.fromkeys(found.leader for found in facts.leaders if facts.estimated):
+    for leader in dict.fromkeys(found.leader for found in facts.leaders):
         latest = {
             follower: transfer
             for follower, transfer in sorted(evidence.finished_transfers(leader), key=lambda found: found[1].ended)
@@ -119,17 +118,19 @@ def finished_transfers(
 
 
 def _was_interrupted(ends: set[ServerName], transfer: BulkTransfer, facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether an outage or a gap in the capture falls into a transfer. A stall inside a message looks like one.
+    """Whether an outage or a gap in the capture falls into a transfer, or rejections show it as a catch-up already.
 
-    A saturated link loses packets too, but only while the transfer lasts.
+    A stall inside a message looks like a transfer. A saturated link loses packets too, but only while that lasts.
     """
     first, last = Place(transfer.first.time_ns + thresholds.TOGETHER_NS, 0), transfer.ended
     settled = Place(last.time_ns + thresholds.TOGETHER_NS, 0)
     own = (fault for fault in facts.link_faults if {fault.sender, fault.receiver} == ends)
+    catch_ups = (found for found in facts.catch_ups if {found.leader, found.follower} == ends)
     faults = (fault for fault in own if fault.kind != "loss" or (fault.ended or settled) >= settled)
     return (
         not evidence.is_complete(first, last)
         or any(facts.absences_of(name, first, last) for name in ends)
+        or any(found.place <= last and (found.finished or last) >= first for found in catch_ups)
         or any(fault.place <= last and (fault.ended or last) >= first for fault in faults)
     )
 
@@ -169,7 +170,7 @@ def _acknowledged(facts: ClusterFacts) -> Iterator[Backlog]:
         is_large = pair.behind.entries >= _RETURNED_BEHIND or (pair.behind.bytes or 0) >= _LARGE_BYTES
         patience_ns = _TRANSFER_NS if is_large else facts.timing.campaign_ns
         responds = seen is not None and facts.end.time_ns - seen.time_ns <= patience_ns
-        is_long = pair.last.time_ns - max((pair.behind_since_ns, *returns)) >= _LONG_BEHIND_NS
+        is_long = pair.last.time_ns - max((pair.behind_since_ns, *returns)) >= LONG_BEHIND_NS
         if pair.behind.entries >= _FAR_BEHIND or (responds and is_long and leader.ended_by == "capture_end"):
             lags = _since_up_to_date(facts, pair)
             first = lags[0].place if lags else pair.behind.place
@@ -182,7 +183,7 @@ def from_responses(pairs: Iterable[tuple[ServerName, ServerName, Sequence[Lag]]]
     """Yield the backlogs for which measured lag is the only evidence; `pairs` are (leader, follower)."""
     for leader, follower, lags in pairs:
         behind = _still_behind(lags, end)
-        if behind and behind[-1].place.time_ns - behind[0].place.time_ns >= _LONG_BEHIND_NS:
+        if behind and behind[-1].place.time_ns - behind[0].place.time_ns >= LONG_BEHIND_NS:
             first, last = behind[0], behind[-1]
             yield Backlog(follower, leader, "entries", first.place, last.entries, _trend(behind), last.bytes)
 

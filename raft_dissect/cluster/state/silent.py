@@ -40,7 +40,7 @@ def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: 
     unanswered = (episode for episode in due if not server.may_respond(episode))
     episodes = [until_reached(episode, facts, evidence) for episode in (*unanswered, *server.as_former_leader())]
     episodes += campaigning(facts, name, evidence)
-    episodes = episodes or [*server.when_demoted()]
+    episodes = [episode for episode in episodes if not server.awaited_transfer(episode)] or [*server.when_demoted()]
     if all(episode.ended for episode in episodes) and (lasting := [*server.throughout()]):
         # Serving a client ends a hang, but not the silence towards the leader.
         return [*(episode for episode in episodes if "link answered" in episode.attempts), *lasting]
@@ -72,6 +72,18 @@ class _Server:
         since_ns = episode.begun.time_ns + thresholds.TOGETHER_NS
         steady = self._evidence.requests_from(self._name).sustained_from(since_ns, self._timing.following_ns // 2)
         return steady is not None and steady.time_ns == since_ns
+
+    def awaited_transfer(self, episode: Episode) -> bool:
+        """Whether the server requested votes because its heartbeats waited behind a transfer that has ended since."""
+        if episode.ended is None or "raft answered" not in episode.attempts or not self._facts.estimated:
+            return False
+        leaders = {leadership.leader for leadership in self._facts.leaders}
+        transfers = (found for leader in leaders for found in self._evidence.finished_transfers(leader))
+        begun_ns = episode.begun.time_ns + thresholds.TOGETHER_NS
+        return any(
+            name == self._name and transfer.first.time_ns <= begun_ns and episode.ended <= transfer.ended
+            for name, transfer in transfers
+        )
 
     def as_follower(self) -> Iterator[Episode]:
         """Yield the periods in which the server left its leader's heartbeats unanswered."""
