@@ -145,3 +145,18 @@ def test_a_vote_response_to_a_vacant_address_ends_no_outage():
     """The follower has moved to fd77::101. The traced leader writes its response to the socket for fd77::1."""
     findings = diagnosed(46457, "at2.process+wire.whole").findings
     assert [finding["ended"] for finding in findings if finding["kind"] == "server_unresponsive"] == [None]
+
+
+@pytest.mark.parametrize("successor", [1, 2])
+def test_a_series_of_vote_requests_outlasts_the_leader_that_it_was_against(successor):
+    """For 12 s leader 1 sends nothing to server 3, which requests votes. The successor leads from 70 s on."""
+    script = Script()
+    for step in range(160):
+        leader, term = (1, 2) if step < 140 or successor == 1 else (2, 3)
+        script.at(500 * step).append(leader, 3 - leader, term, (2, 1)).result(3 - leader, leader, term, 1)
+        if step not in range(10, 34):
+            script.append(leader, 3, term, (2, 1)).result(3, leader, term, 1)
+        elif step % 6 == 4 and step > 10:
+            script.request_vote(3, 1, 3, (2, 1), pre=1)
+    (absence,) = analyze(script.packets()).clusters[0].absences
+    assert (absence.server, absence.evidence, bool(absence.ended)) == (3, "campaign", True)

@@ -2,26 +2,40 @@
 
 from __future__ import annotations
 
-from itertools import pairwise, takewhile
+from itertools import pairwise, takewhile, zip_longest
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.causes import Episode, attempts
+from raft_dissect.util.units import NEVER_NS
+from raft_dissect.values import Place
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ConfigurationFact, Leadership, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
-    from raft_dissect.values import Place
 
 
 def campaigning(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Iterator[Episode]:
     """Yield the episodes in which a server kept requesting votes, because the leader's heartbeats did not reach it."""
-    leader = max(facts.leaders, key=lambda leadership: leadership.term, default=None)
-    if leader is not None and leader.leader != name and leader.ended_by == "capture_end":
-        for rounds in _series(name, leader, facts):
-            yield from _unled(name, leader, rounds, facts, evidence)
+    for leader, last, until_ns in _terms(facts) if facts.elections else ():
+        for rounds in _series(name, leader, last, facts) if leader.leader != name else ():
+            if rounds[-1].time_ns <= until_ns:
+                yield from _unled(name, leader, rounds, facts, evidence)
+
+
+def _terms(facts: ClusterFacts) -> Iterator[tuple[Leadership, Place, int]]:
+    """Yield each leadership, its end, and the time after which a vote request may belong to the next election."""
+    latest = max(facts.leaders, key=lambda leadership: leadership.term, default=None)
+    for leader, successor in zip_longest(facts.leaders, facts.leaders[1:]):
+        if leader is latest and leader.ended_by == "capture_end":
+            yield leader, Place(NEVER_NS, 0), NEVER_NS
+            continue
+        last = min(leader.last, successor.first) if successor else leader.last
+        if (until_ns := last.time_ns - facts.timing.election_ns) > leader.first.time_ns:
+            yield leader, last, until_ns
 
 
 def until_reached(episode: Episode, facts: ClusterFacts, evidence: Evidence) -> Episode:
@@ -146,13 +160,13 @@ def is_ignored(name: ServerName, leader: ServerName, asked: Place, facts: Cluste
     return evidence.raft_from(leader).sustained_from(asked_ns, evidence.timing.following_ns) is not None
 
 
-def _series(name: ServerName, leader: Leadership, facts: ClusterFacts) -> list[list[Place]]:
-    """Return a server's unbroken series of vote requests against a leader, oldest first."""
-    elections = takewhile(lambda election: election.place >= leader.first, reversed(facts.elections))
+def _series(name: ServerName, leader: Leadership, last: Place, facts: ClusterFacts) -> list[list[Place]]:
+    """Return a server's unbroken series of vote requests against a leader up to `last`, oldest first."""
+    elections = between(facts.elections, leader.first, last)
     rounds = [election.place for election in elections if election.candidate == name and election.term > leader.term]
     owed = max(_promotions_from_spare(name, facts), default=leader.first) if rounds else leader.first
     series: list[list[Place]] = []
-    for place in (place for place in reversed(rounds) if place >= owed):
+    for place in (place for place in rounds if place >= owed):
         if not series or place.time_ns - series[-1][-1].time_ns > _round_ns(name, place, facts):
             series.append([])
         series[-1].append(place)
