@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import Backlog, ClusterFacts, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.observed.saturation import BulkTransfer
     from raft_dissect.values import Place
 
 _PAGE = 4096
@@ -51,8 +52,9 @@ def finished_catch_ups(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
         else:
             sent = f"{server(leader)} sent it {size(transfer.bytes)} in that time"
             text = Description(f"{server(follower)} probably took at least {took} to catch up", sent)
+        is_expected = _is_expected(follower, transfer.ended, facts) or _may_have_joined(follower, transfer, facts)
         yield Finding.of(
-            severity="note" if _is_expected(follower, transfer.ended, facts) else "warning",
+            severity="note" if is_expected else "warning",
             kind="slow_catch_up",
             description=text,
             advice=Advice(f"check the bandwidth from {server(leader)} to {server(follower)}, and the follower's disk"),
@@ -66,6 +68,13 @@ def _is_expected(follower: ServerName, end: Place, facts: ClusterFacts) -> bool:
     """Whether a follower had only just joined or returned at a packet, and had not had the time to catch up."""
     returns = (absence.ended for absence in facts.absences if absence.server == follower and absence.ended)
     return facts.is_joining(follower, end) or any(0 <= end.time_ns - back.time_ns < STARTING_NS for back in returns)
+
+
+def _may_have_joined(follower: ServerName, transfer: BulkTransfer, facts: ClusterFacts) -> bool:
+    """Whether a catch-up ended soon after a follower's first readable message. It may just have been promoted."""
+    known = facts.server(follower)
+    first = known.first_seen if known and transfer.bytes is None else None
+    return first is not None and transfer.ended.time_ns - first.time_ns < STARTING_NS
 
 
 def _impact(backlog: Backlog, facts: ClusterFacts) -> str:
