@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from itertools import pairwise, takewhile, zip_longest
+from itertools import pairwise, takewhile
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
@@ -29,7 +29,7 @@ def campaigning(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> It
 def _terms(facts: ClusterFacts) -> Iterator[tuple[Leadership, Place, int]]:
     """Yield each leadership, its end, and the time after which a vote request may belong to the next election."""
     latest = max(facts.leaders, key=lambda leadership: leadership.term, default=None)
-    for leader, successor in zip_longest(facts.leaders, facts.leaders[1:]):
+    for leader, successor in zip(facts.leaders, (*facts.leaders[1:], None), strict=False):
         if leader is latest and leader.ended_by == "capture_end":
             yield leader, Place(NEVER_NS, 0), NEVER_NS
             continue
