@@ -34,6 +34,8 @@ STABLE_NS = 10 * SECOND_NS
 """How long a server must stay up after its start or an outage before it counts as healthy."""
 LOOP_NS = 60 * SECOND_NS
 """A server that stays up for longer is no longer in a restart loop."""
+RECURRING_NS = 600 * SECOND_NS
+"""Episodes of trouble within this time may have one cause."""
 FAILING_NS = 5 * SECOND_NS
 """Write failures that last this long are more than a brief retry by a client."""
 STALE_NS = 10 * SECOND_NS

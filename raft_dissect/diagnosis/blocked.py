@@ -96,6 +96,17 @@ def _span(facts: ClusterFacts, begun: Place, ended: Place | None) -> _Span:
     return _Span(f"for {duration(seconds_between(begun, ended or facts.end or begun))}", ended is None)
 
 
+def _latest_span(facts: ClusterFacts, faults: Sequence[LinkFault]) -> _Span:
+    """Return the duration of the latest outage, without the time in which the links worked after earlier ones."""
+    outages, first, until = 1, faults[0].place, _until(faults[0], facts)
+    for fault in faults:
+        if fault.place > until:
+            outages, first = outages + 1, fault.place
+        until = max(until, _until(fault, facts))
+    span = _span(facts, first, last_end(faults))
+    return span._replace(text=f"{span.text} (the latest of {outages} outages)") if outages > 1 else span
+
+
 def _impact(facts: ClusterFacts, names: Iterable[ServerName], ended: Place | None) -> str:
     name = next((name for name in names if name in facts.still_missing), None)
     return "" if ended or name is None else quorum_impact(facts, name)
@@ -163,7 +174,7 @@ def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
     ended = last_end(faults)
     is_translated = kind == "rejected" and not any(map(facts.server, senders))
     source = listed([*map(reference, senders)]) if is_translated else servers(senders)
-    link, span = f"from {source} to {server(receiver)}", _span(facts, faults[0].place, ended)
+    link, span = f"from {source} to {server(receiver)}", _latest_span(facts, faults)
     name, text, advice = _DESCRIBED[kind](proving, link, span)
     return Finding.of(
         severity="warning" if name == "firewall" else "problem",

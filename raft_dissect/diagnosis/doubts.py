@@ -45,7 +45,7 @@ _DOUBTS = {
     "distant": "every commit waits for a round-trip time of {}",
     "stalling": "several recent writes stalled for up to {}",
     "queueing": "statements repeatedly waited for up to {}",
-    "paused": "its heartbeats paused for {}",
+    "paused": "its heartbeats paused for up to {}",
     "starved": "{server} is short of CPU time",
     "errors": "statements have been failing with SQL errors for {}",
     "stale": "it has stored no API heartbeat for {}, so all members may be listed as offline",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+from raft_dissect.cluster.state.recurrence import recurring
 from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import host_hints
@@ -12,6 +13,7 @@ from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 from raft_dissect.diagnosis.missing import rejection_before
 from raft_dissect.diagnosis.words import bring_back, server, servers
 from raft_dissect.util.references import joined
+from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -168,8 +170,22 @@ def _inferred_steps(facts: ClusterFacts, health: Health, findings: Sequence[Find
     if any(KINDS[finding.kind].subject == "peers" for finding in lasting):
         step = Step(lasting[0].summary if health.leader else "", lasting[0].action)
         return (step,) if facts.link_faults or health.state in ("healthy", "degraded") else ()
-    steps = [*_faults(facts, members, lasting, findings), *(_slow_writes(findings) if health.leader else ())]
+    steps = [*_faults(facts, members, lasting, findings)]
+    if health.leader is not None:
+        steps += (*_slow_writes(findings), *_intermittent(facts, members, findings))
     return tuple(dict.fromkeys(steps))
+
+
+def _intermittent(facts: ClusterFacts, members: Quorum, findings: Sequence[Finding]) -> Iterator[Step]:
+    """Yield a step for each voter that works now, but keeps going missing. Brief stalls alone are only notes."""
+    named = {name for finding in findings if is_ongoing(finding) for name in finding.servers[:1]}
+    causes = {found.servers[0]: found for found in reversed(findings) if found.servers and found.severity != "note"}
+    for name in (name for name in members.voters if name in causes and name not in named | facts.still_missing):
+        own = (absence for absence in facts.absences if absence.server == name and absence.evidence != "isolated")
+        episodes = recurring(((found.begun.time_ns, found.ended.time_ns) for found in own if found.ended), facts)
+        if episodes:
+            span = duration((episodes[-1][1] - episodes[0][0]) / 1e9)
+            yield Step(f"{server(name)} keeps going missing ({len(episodes)} times in {span})", causes[name].action)
 
 
 def _towards_a_leader(members: Quorum, lasting: Sequence[Finding]) -> Iterator[Step]:

@@ -10,6 +10,7 @@ from raft_dissect.cluster.leadership.timeouts import DQLITE
 from raft_dissect.cluster.state.hosts import is_sending, voters_of
 from raft_dissect.cluster.state.losses import loss_rate
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+from raft_dissect.cluster.state.recurrence import Period, recurring
 from raft_dissect.cluster.state.writes import current_commit_stalls, current_slow_stores, is_recent, network_seconds
 from raft_dissect.cluster.timing import timing
 from raft_dissect.observed.client_activity import EXECUTING, LONG_NS
@@ -66,16 +67,18 @@ def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
 
 def _single_wait(leadership: Leadership, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
     """Return a doubt if one statement was slow moments ago, or is becoming slow. It may belong to a periodic job."""
-    leader, end = leadership.leader, evidence.end
-    waits = (wait for name, clients in evidence.clients if name == leader for wait in clients.all_waits())
-    periods = ((wait.request.place, wait.answered or wait.closed or end) for wait in waits if wait.is_execution)
-    own = ((first.time_ns, last.time_ns) for first, last in periods if first >= leadership.first)
-    recent = (
-        last - first for first, last in own if is_recent(last, end.time_ns) and not evidence.drops.within(first, last)
-    )
-    seconds = max(recent, default=0) / 1e9
-    is_slow = seconds - network_seconds(leader, facts, evidence) >= SLOW_NS / 1e9
+    own = (wait for wait in _statement_waits(leadership.leader, evidence) if wait[0] >= leadership.first.time_ns)
+    seconds = _longest_seconds(wait for wait in own if is_recent(wait[1], evidence.end.time_ns))
+    is_slow = seconds - network_seconds(leadership.leader, facts, evidence) >= SLOW_NS / 1e9
     return WriteDoubt("waited", seconds) if is_slow else None
+
+
+def _statement_waits(leader: ServerName, evidence: Evidence) -> list[Period]:
+    """Return the long waits for a leader's statements, unless the capture may have dropped the response."""
+    waits = (wait for name, clients in evidence.clients if name == leader for wait in clients.all_waits())
+    ends = ((wait.request.place, wait.answered or wait.closed or evidence.end) for wait in waits if wait.is_execution)
+    periods = ((first.time_ns, last.time_ns) for first, last in ends)
+    return [period for period in periods if not evidence.drops.within(*period)]
 
 
 def _busy(view: HostView, evidence: Evidence) -> WriteDoubt | None:
@@ -118,8 +121,11 @@ def _released(leader: ServerName, evidence: Evidence) -> WriteDoubt | None:
 def _stalls(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
     """Return a doubt if separate writes or a commit have stalled recently, even though the latest ones were fast."""
     least_ns = SLOW_NS + network_seconds(leader, facts, evidence) * 1e9
-    stalls = (stall for name, clients in evidence.clients if name == leader for stall in clients.stalls)
-    longest = _longest_repeated(stalls, least_ns, evidence)
+    stalls = [stall for name, clients in evidence.clients if name == leader for stall in clients.stalls]
+    # A paused leader reads a request late, so only TCP shows the whole wait.
+    delays = (*stalls, *_statement_waits(leader, evidence))
+    episodes = recurring(((first, last) for first, last in delays if last - first >= least_ns + LONG_NS), facts)
+    longest = _longest_repeated(stalls, least_ns, evidence) or _longest_seconds(episodes)
     if longest:
         return WriteDoubt("stalling", longest)
     commits = current_commit_stalls(facts)
@@ -139,30 +145,35 @@ def _queues(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> Writ
     return None
 
 
-def _longest_repeated(waits: Iterable[tuple[int, int]], least_ns: float, evidence: Evidence) -> float:
+def _longest_repeated(waits: Iterable[Period], least_ns: float, evidence: Evidence) -> float:
     """Return the seconds of the longest recent wait; 0 if one stall, which delays all requests, explains them all."""
     end_ns = evidence.end.time_ns
     recent = [(first, last) for first, last in waits if last - first >= least_ns and is_recent(last, end_ns)]
-    return max(last - first for first, last in recent) / 1e9 if recent and recent[-1][0] >= recent[0][1] else 0.0
+    return _longest_seconds(recent) if recent and recent[-1][0] >= recent[0][1] else 0.0
+
+
+def _longest_seconds(periods: Iterable[Period]) -> float:
+    return max((last - first for first, last in periods), default=0) / 1e9
 
 
 def _pauses(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
-    """Return a doubt if the current leader's heartbeats have paused.
+    """Return a doubt if the current leader's heartbeats have just paused, or keep pausing.
 
-    A starved leader looks like one with slow timers, but LXD and Incus are assumed to use the default ones.
+    A starved leader looks like one with slow timers, but LXD and Incus are assumed to use the default ones. Slow timers
+    are measured before their intervals can pass for recurring pauses.
     """
-    if any(view.was_paused for view in facts.hosts):
+    if facts.current_leader is None or any(view.was_paused for view in facts.hosts):
         return None  # a paused follower reads its heartbeats late
     is_lxd = any(view.facts.log_idle_seconds is not None for view in facts.hosts)
-    if facts.current_leader is None or not (is_lxd or facts.election_timeout_bounds[1]):
-        return None
     end_ns, least_ns = evidence.end.time_ns, (timing(DQLITE) if is_lxd else facts.timing).following_ns
-    gaps = evidence.raft_from(leader).gaps(
-        max(facts.current_leader.first.time_ns, end_ns - thresholds.STABLE_NS), end_ns
-    )
+    since_ns = max(facts.current_leader.first.time_ns, end_ns - thresholds.RECURRING_NS)
+    gaps = evidence.raft_from(leader).gaps(since_ns, end_ns)
     periods = ((since.time_ns, until.time_ns) for since, until in gaps if since and until)
-    longest_ns = max((last - first for first, last in periods if not evidence.drops.within(first, last)), default=0)
-    return WriteDoubt("paused", longest_ns / 1e9) if longest_ns >= least_ns else None
+    pauses = [pause for pause in periods if pause[1] - pause[0] >= least_ns and not evidence.drops.within(*pause)]
+    is_timed = is_lxd or facts.election_timeout_bounds[1]
+    latest = [pause for pause in pauses if is_timed and end_ns - pause[1] < thresholds.STABLE_NS]
+    seconds = _longest_seconds(latest or recurring(pauses, facts))
+    return WriteDoubt("paused", seconds) if seconds else None
 
 
 def _losses(evidence: Evidence) -> WriteDoubt | None:

@@ -1,0 +1,67 @@
+"""Trouble that comes and goes rules out `healthy`, even if the check ends in a quiet moment. Server 1 leads."""
+
+import pytest
+
+from raft_dissect.cluster.facts import LinkFault
+from raft_dissect.diagnosis.blocked import blocked_links
+from raft_dissect.values import Place
+from tests.support.build.client_scripts import A, timed
+from tests.support.build.hosts import SECOND, host, write_inspected
+from tests.support.build.packets import START, Address
+from tests.support.build.scripts import PORT, Script
+from tests.support.build.workloads import Client, heartbeats
+from tests.support.drive.command import run
+
+
+def _traffic(seconds, silent, followers):
+    """Heartbeats every 500 ms. In the seconds of `silent`, only `followers` get them and respond."""
+    script = Script()
+    for time in range(0, seconds * 1000, 500):
+        is_silent = time // 1000 in silent
+        for follower in (2, 3) if followers or not is_silent else ():
+            script.at(time).append(1, follower, 2, (1, 1))
+            if follower in followers or not is_silent:
+                script.result(follower, 1, 2, 1)
+    return script
+
+
+def _health(folder, starts, length, seconds, followers):
+    silent = {start + second for start in starts for second in range(length)}
+    return run("health", write_inspected(folder, host(1), _traffic(seconds, silent, followers).packets(), seconds))
+
+
+@pytest.mark.parametrize(
+    ("starts", "seconds", "code"),
+    [((5, 25, 45), 70, 10), ((25, 45), 70, 0), ((5, 25, 45), 95, 0)],
+    ids=["three times", "twice", "two more would have followed"],
+)
+def test_a_voter_that_keeps_hanging_degrades_the_cluster(tmp_path, starts, seconds, code):
+    done = _health(tmp_path, starts, 7, seconds, followers=(3,))
+    assert (done.code, "server node2 keeps going missing (3 times in 47" in done.out) == (code, code == 10)
+
+
+@pytest.mark.parametrize(("starts", "code"), [((5, 25, 45), 12), ((25, 45), 0)], ids=["three times", "twice"])
+def test_a_leader_that_keeps_pausing_is_in_doubt(tmp_path, starts, code):
+    done = _health(tmp_path, starts, 2, 65, followers=())
+    assert (done.code, "its heartbeats paused for up to 2.5 s" in done.out) == (code, code == 12)
+
+
+def test_the_time_between_two_outages_of_a_link_is_not_counted_as_blocked():
+    def blocked(first, last):
+        begun, ended = (Place(START + second * SECOND, second) for second in (first, last))
+        return LinkFault(1, 2, "blocked", begun, ended, ended, 5)
+
+    facts = _traffic(60, (), ()).facts()._replace(link_faults=(blocked(5, 12), blocked(40, 46)))
+    (finding,) = blocked_links(facts)
+    assert "not acknowledged for 6 s (the latest of 2 outages)" in finding.text
+
+
+@pytest.mark.parametrize(("slow", "code"), [((5, 25, 45), 12), ((25, 45), 0)], ids=["three times", "twice"])
+def test_writes_that_keep_stalling_are_in_doubt(tmp_path, slow, code):
+    leader, *followers = (Address(f"10.0.0.{number}", PORT) for number in (1, 2, 3))
+    client = Client(A, leader)
+    for second in range(1, 65, 4):
+        client.execute(1000 * second, "INSERT INTO t VALUES (1)", took_ms=2000 if second in slow else 1)
+    packets = timed(*heartbeats(65_000, leader=leader, followers=followers), *client.frames)
+    done = run("health", write_inspected(tmp_path, host(1), packets, 65))
+    assert (done.code, "several recent writes stalled for up to 2 s" in done.out) == (code, code == 12)
