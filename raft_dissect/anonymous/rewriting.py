@@ -151,6 +151,8 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         is_socket_deleted=facts.process.is_socket_deleted,
         has_proxy=facts.process.has_proxy,
         listen_queue=facts.process.listen_queue,
+        snapshots=facts.process.snapshots,
+        histories=tuple(peer._replace(address=pseudonym(peer.address)) for peer in facts.process.histories),
     )
     return HostFacts(
         members=tuple(map(member, facts.members)),

@@ -247,7 +247,10 @@ def _capture(options: argparse.Namespace) -> int:
             warn_of_silence(capture)
     for problem in (*recording.problems, *(_unprobed(dissection) if options.probe else ())):
         complain(problem)
-    return _print(report, options, Clock(options.tz, running.clock_ns), detected, is_cut_short=is_cut_short)
+    code = _print(report, options, Clock(options.tz, running.clock_ns), detected, is_cut_short=is_cut_short)
+    if code == 0 and not (options.quiet or options.json or options.nagios or options.seconds or options.wait):
+        complain("this check took only seconds; if the trouble comes and goes, add --for 120")
+    return code
 
 
 def _open(

@@ -52,6 +52,7 @@ _DOUBTS = {
     "released": "writes failed moments ago",
     "waited": "a recent statement waited for {}",
     "busy": "it is busy, and {} is too short to rule out slow statements",
+    "snapshots": "{server} frequently takes {} to write a snapshot, which can stall writes",
     "behind": "{server} has been lagging for at least {}",
 }
 """Maps each kind of `WriteDoubt` to its description."""
@@ -63,6 +64,7 @@ _CHECKS = {
     "seemingly_failing": "check the application's log; only the leader can read the errors",
     "waited": "find it with `sql`, in a capture from `health --write`",
     "busy": "capture for longer",
+    "snapshots": "check the size of the database and the throughput of that disk; capture for longer",
     "distant": "check the network between the members, and their logs for timeouts",
     "stalling": "check the voters' I/O and CPU load, and the size and frequency of their snapshots",
     "queueing": "check its load, and find the slowest statements with `sql --top`, in a capture from `health --write`",

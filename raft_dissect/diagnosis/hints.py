@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.state.hosts import is_sending
+from raft_dissect.cluster.thresholds import MIN_LOSS_RATE, MIN_LOSSES, STARTING_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.probes import leave_loopback
 from raft_dissect.diagnosis.words import server, servers
@@ -14,6 +16,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
+    from raft_dissect.values.host import PeerHistory
 
 _NEARLY_ALL = 0.9
 _RECENT_SECONDS = 120
@@ -28,6 +31,7 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     name = server(view.server)
     yield from stuck_connections(view, named)
     yield from _aborted_handshakes(view, view.server, named)
+    yield from _past_trouble(facts, view, view.server, named)
     if process.has_proxy:
         yield Step(
             f"{name} runs with an HTTPS proxy that does not exempt all members",
@@ -40,6 +44,40 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     is_unseen = [found.leader for found in facts.leaders] == [view.server] and not facts.elections and not named
     if is_unseen and age is not None and age <= _RECENT_SECONDS and view.facts.term > 1:
         yield Step(f"{name} entered term {view.facts.term} only {duration(max(age, 1))} ago", "")
+
+
+def _past_trouble(
+    facts: ClusterFacts, view: HostView, own: ServerName, named: Collection[ServerName]
+) -> Iterator[Step]:
+    """Describe what the Raft connections of a host have been through before the capture."""
+    leader, process = facts.current_leader, view.facts.process
+    if leader is None or process is None or own in named:
+        return
+    names = {member.address: name for name, member in facts.listed if name not in named and is_sending(facts, name)}
+    peers = {names[found.address]: found for found in process.histories if found.address in names}
+    peers = {name: found for name, found in peers.items() if leader.leader in (own, name)}
+    # A start or an election also opens connections.
+    settled = min((view.place.time_ns - process.started_ns) / SECOND_NS, view.facts.term_seconds or 0)
+    watched = (view.place.time_ns - view.first.time_ns) / SECOND_NS
+    for name, found in peers.items():
+        if watched < found.quiet_ms / 1000 <= min(settled - STARTING_NS / SECOND_NS, _RECENT_SECONDS):
+            yield Step(
+                f"the Raft connections with {server(name)} are only {duration(found.quiet_ms / 1000)} old",
+                "unless it has just joined or was restarted, check its log and the network",
+            )
+    lossy = {name: found for name, found in peers.items() if _is_lossy(found)}
+    if lossy:
+        share = sum(found.retransmissions for found in lossy.values()) / sum(found.segments for found in lossy.values())
+        yield Step(
+            f"{server(own)} has retransmitted {100 * share:.0f} % of the segments on its connections with "
+            f"{servers(list(lossy))}",
+            "check the network for intermittent loss",
+        )
+
+
+def _is_lossy(history: PeerHistory) -> bool:
+    """Whether the retransmissions are more than ordinary. The count of segments may have wrapped around."""
+    return max(MIN_LOSSES, MIN_LOSS_RATE * history.segments) <= history.retransmissions < history.segments
 
 
 def short_uptimes(facts: ClusterFacts) -> Iterator[str]:

@@ -19,8 +19,9 @@ from raft_dissect.disk.segments import NAME as SEGMENT_NAME
 from raft_dissect.disk.small_files import CLUSTER, JOIN, METADATA_FILES, MemberFile
 from raft_dissect.disk.sources import read_directories, read_small_files, stored_configuration
 from raft_dissect.disk.startup import likely_library, newest_metadata, start
+from raft_dissect.host.connections import peer_history
 from raft_dissect.host.file_system import with_file_system
-from raft_dissect.host.load import recent_snapshot_bytes
+from raft_dissect.host.load import recent_snapshot_bytes, snapshot_times
 from raft_dissect.host.log_files import log_fault
 from raft_dissect.host.lxd_records import with_lxd_records
 from raft_dissect.host.probes import ip_addresses
@@ -42,9 +43,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from raft_dissect.capture.detection.servers import LocalServer
+    from raft_dissect.capture.processes.finding import Ends
     from raft_dissect.disk.directory import Directory
+    from raft_dissect.values.host import PeerHistory
 
 _MAX_CALLERS = 200
+_MAX_HISTORIES = 16
 _LOWER_UP = 0x10000
 """IFF_LOWER_UP: the link has a carrier."""
 _LOOPBACK_INDEX = 1
@@ -165,6 +169,7 @@ def _process(pid: int, folder: str | None, facts: HostFacts, *, has_api: bool) -
     is_stalled = process.is_paused or process.stalled_on  # that explains waiting connections
     return process._replace(
         snapshot_bytes=recent_snapshot_bytes(folder) if folder else 0,
+        snapshots=snapshot_times(folder) if folder else None,
         log_fault=log_fault(pid, folder),
         unacknowledging=unacknowledging_hosts(pid),
         unaccepted=0 if is_stalled else unaccepted_connections(pid),
@@ -204,11 +209,20 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
         is_listening=is_covered or may_be_translated,
         other_listeners=() if is_covered else tuple(str(Endpoint(*listener)) for listener in listeners),
         peers=tuple(member.address for member in facts.members if remote & {*map(canonical, ip_addresses(member))}),
+        histories=_histories(facts.members, [ends for ends in connections if ends.remote[0] in remote]),
         callers=tuple(callers) if len(callers) <= _MAX_CALLERS else (),
         is_contacted=shares_host
         or any(ends.local[1] in ports and ends.remote[0] != ends.local[0] for ends in connections),
     )
     return facts._replace(process=process, is_bound_to_address=any(host in hosts for host, _ in listeners))
+
+
+def _histories(members: Sequence[Member], connections: Sequence[Ends]) -> tuple[PeerHistory, ...]:
+    found = []
+    for member in [member for member in members if member.role != "spare"][:_MAX_HISTORIES]:
+        hosts = {*map(canonical, ip_addresses(member))}
+        found.append(peer_history(member.address, [ends for ends in connections if ends.remote[0] in hosts]))
+    return tuple(filter(None, found))
 
 
 def _own(facts: HostFacts, server: LocalServer | None, is_local: Callable[[str], bool]) -> Member | None:

@@ -8,10 +8,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from raft_dissect.disk.snapshots import META_SUFFIX
 from raft_dissect.disk.snapshots import NAME as SNAPSHOT_NAME
 from raft_dissect.host.process import status_of
 from raft_dissect.util.units import SECOND_NS
-from raft_dissect.values.host import RECENT_SECONDS, Load
+from raft_dissect.values.host import RECENT_SECONDS, Load, SnapshotTimes
 
 _LEAST_NS = SECOND_NS
 _MAJOR_FAULTS_FIELD = 9
@@ -73,3 +74,18 @@ def recent_snapshot_bytes(folder: str) -> int:
             if abs(time.time() - status.st_mtime) <= RECENT_SECONDS:
                 sizes.append(status.st_size)
     return max(sizes)
+
+
+def snapshot_times(folder: str) -> SnapshotTimes | None:
+    """Return None unless there are two complete snapshots whose files have not been touched since.
+
+    The `.meta` file is written first. The data gets its name once it is on the disk, which changes its inode.
+    """
+    with suppress(OSError, ValueError):  # there are fewer, or one was removed meanwhile
+        paths = (os.path.join(folder, name) for name in filter(SNAPSHOT_NAME.fullmatch, os.listdir(folder)))
+        periods = sorted((os.lstat(path + META_SUFFIX).st_mtime, os.lstat(path).st_ctime) for path in paths)
+        (begun, ended), (last_begun, last_ended) = periods[-2:]
+        if begun <= ended <= last_begun <= last_ended <= (now := time.time()):
+            seconds = min(ended - begun, last_ended - last_begun), last_begun - begun, now - last_begun
+            return SnapshotTimes(*(round(1000 * each) for each in seconds))
+    return None

@@ -92,6 +92,31 @@ class Load(NamedTuple):
     """Its page faults per second that needed the disk."""
 
 
+class SnapshotTimes(NamedTuple):
+    """The timing of a server's last two snapshots, from the timestamps of their files."""
+
+    write_ms: int
+    """The time that the faster one took to write."""
+    interval_ms: int
+    """The time between their starts."""
+    age_ms: int
+    """The time since the newer one was started."""
+
+
+class PeerHistory(NamedTuple):
+    """The kernel's totals for the open connections between a server and another member's host."""
+
+    address: str
+    quiet_ms: int
+    """The longest time for which one direction of a connection has carried no data.
+
+    A Raft connection has data in one direction only, so none is older than this.
+    """
+    segments: int
+    """The data segments that were sent, including retransmissions."""
+    retransmissions: int
+
+
 class ServerProcess(NamedTuple):
     """The state of a running server."""
 
@@ -128,6 +153,9 @@ class ServerProcess(NamedTuple):
     """Whether it is LXD or Incus, and its environment has an HTTPS proxy that applies to another member."""
     listen_queue: int = 0
     """The connections in the queue of a TCP listener from which it has accepted none for a second."""
+    snapshots: SnapshotTimes | None = None
+    histories: tuple[PeerHistory, ...] = ()
+    """For the first few peers that may replicate the log."""
 
     @property
     def is_out_of_files(self) -> bool:

@@ -11,7 +11,7 @@ from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.commands.referral import with_probe_hint, with_wait_hint
 from raft_dissect.results.condition import conditions
 from raft_dissect.values import Member
-from raft_dissect.values.host import HostFacts, Probe, ServerProcess
+from raft_dissect.values.host import HostFacts, PeerHistory, Probe, ServerProcess
 from tests.support.build.absences import refused, without_server_2
 from tests.support.build.heartbeats import beat, heartbeats
 from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, SECOND, THREE, host, inspected, write_inspected
@@ -433,7 +433,8 @@ def test_the_files_of_several_members_merge(capture):
 
 
 def test_anonymize_keeps_the_verdict_and_drops_names_and_addresses(capture, tmp_path):
-    facts = _named(host(2), ("10.0.0.3",))._replace(probes=(Probe("db3.invalid:9001", "refused"),))
+    process = RUNNING._replace(histories=(PeerHistory("db3.invalid:9001", 1, 1, 0),))
+    facts = _named(host(2, process=process), ("10.0.0.3",))._replace(probes=(Probe("db3.invalid:9001", "refused"),))
     file, out = capture(facts, FOLLOWING), tmp_path / "anonymous.pcapng"
     assert run("anonymize", file, str(out)).code == 0
     assert states(health(str(out))) == states(health(file)) == ["leader", "follower", "unresponsive"]

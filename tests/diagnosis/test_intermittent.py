@@ -1,14 +1,17 @@
 """Trouble that comes and goes rules out `healthy`, even if the check ends in a quiet moment. Server 1 leads."""
 
+import re
+
 import pytest
 
 from raft_dissect.cluster.facts import LinkFault
 from raft_dissect.diagnosis.blocked import blocked_links
 from raft_dissect.values import Place
+from raft_dissect.values.host import PeerHistory, SnapshotTimes
 from tests.support.build.client_scripts import A, timed
-from tests.support.build.hosts import SECOND, host, write_inspected
+from tests.support.build.hosts import LEADING, RUNNING, SECOND, host, write_inspected
 from tests.support.build.packets import START, Address
-from tests.support.build.scripts import PORT, Script
+from tests.support.build.scripts import PORT, Script, address
 from tests.support.build.workloads import Client, heartbeats
 from tests.support.drive.command import run
 
@@ -56,12 +59,53 @@ def test_the_time_between_two_outages_of_a_link_is_not_counted_as_blocked():
     assert "not acknowledged for 6 s (the latest of 2 outages)" in finding.text
 
 
-@pytest.mark.parametrize(("slow", "code"), [((5, 25, 45), 12), ((25, 45), 0)], ids=["three times", "twice"])
-def test_writes_that_keep_stalling_are_in_doubt(tmp_path, slow, code):
+def _writes(seconds, slow):
+    """A client writes every 4 s. The writes that begin at the seconds in `slow` take 2 s."""
     leader, *followers = (Address(f"10.0.0.{number}", PORT) for number in (1, 2, 3))
     client = Client(A, leader)
-    for second in range(1, 65, 4):
+    for second in range(1, seconds, 4):
         client.execute(1000 * second, "INSERT INTO t VALUES (1)", took_ms=2000 if second in slow else 1)
-    packets = timed(*heartbeats(65_000, leader=leader, followers=followers), *client.frames)
-    done = run("health", write_inspected(tmp_path, host(1), packets, 65))
+    return timed(*heartbeats(1000 * seconds, leader=leader, followers=followers), *client.frames)
+
+
+@pytest.mark.parametrize(("slow", "code"), [((5, 25, 45), 12), ((25, 45), 0)], ids=["three times", "twice"])
+def test_writes_that_keep_stalling_are_in_doubt(tmp_path, slow, code):
+    done = run("health", write_inspected(tmp_path, host(1), _writes(65, slow), 65))
     assert (done.code, "several recent writes stalled for up to 2 s" in done.out) == (code, code == 12)
+
+
+@pytest.mark.parametrize(
+    ("write", "interval", "age", "slow", "code"),
+    [
+        pytest.param(8, 60, 40, (), 12, id="between two snapshots"),
+        pytest.param(8, 60, 28, (5,), 12, id="watched, and a write stalled"),
+        pytest.param(8, 60, 28, (), 0, id="watched, and no write stalled"),
+        pytest.param(1, 10, 9, (5,), 0, id="fast"),
+        pytest.param(8, 600, 40, (), 0, id="rare"),
+        pytest.param(8, 60, 130, (), 0, id="overdue"),
+    ],
+)
+def test_slow_and_frequent_snapshots_are_in_doubt_until_one_was_harmless(tmp_path, write, interval, age, slow, code):
+    """The times are in seconds, and the check lasts 30."""
+    process = RUNNING._replace(snapshots=SnapshotTimes(1000 * write, 1000 * interval, 1000 * age))
+    done = run("health", write_inspected(tmp_path, host(1, process=process), _writes(30, slow), 30))
+    assert (done.code, "server node1 frequently takes 8 s to write a snapshot" in done.out) == (code, code == 12)
+
+
+_YOUNG = "the Raft connections with server node2 are only 40 s old"
+_LOSSY = "server node1 has retransmitted 5 % of the segments on its connections with server node2"
+
+
+@pytest.mark.parametrize(
+    ("age", "retransmissions", "term_seconds", "hints"),
+    [
+        pytest.param(40, 0, 900, [_YOUNG], id="the peer has reconnected"),
+        pytest.param(40, 0, 41, [], id="the election opened the connections"),
+        pytest.param(800, 50, 900, [_LOSSY], id="5 % loss"),
+        pytest.param(800, 10, 900, [], id="1 % loss"),
+    ],
+)
+def test_the_connections_show_trouble_from_before_the_check(tmp_path, age, retransmissions, term_seconds, hints):
+    process = RUNNING._replace(histories=(PeerHistory(address(2), 1000 * age, 1000, retransmissions),))
+    done = run("health", write_inspected(tmp_path, host(1, process=process, term_seconds=term_seconds), LEADING))
+    assert (done.code, re.findall(r"; ([^;:]*connections[^;:]*):", done.out)) == (0, hints)

@@ -1,10 +1,11 @@
 """The load of a process, from two readings of its counters."""
 
 import os
+import time
 
 import pytest
 
-from raft_dissect.host.load import Counters, ThreadTimes, counters, load_between, recent_snapshot_bytes
+from raft_dissect.host.load import Counters, ThreadTimes, counters, load_between, recent_snapshot_bytes, snapshot_times
 from raft_dissect.values.host import Load
 
 SECOND = 1_000_000_000
@@ -34,3 +35,24 @@ def test_an_unfinished_snapshot_counts_and_an_old_one_does_not(tmp_path):
         (tmp_path / name).write_bytes(bytes(size))
     os.utime(tmp_path / "snapshot-1-5-9", (0, 0))
     assert recent_snapshot_bytes(str(tmp_path)) == 200
+
+
+def _write_snapshot(folder, index, seconds):
+    """Return when the snapshot was started, by the file system's clock."""
+    data, meta = (folder / f"snapshot-1-{index}-9{suffix}" for suffix in ("", ".meta"))
+    data.touch()
+    meta.touch()
+    begun = data.stat().st_ctime - seconds
+    os.utime(meta, (begun, begun))
+    return begun
+
+
+def test_the_files_of_two_snapshots_show_how_long_they_took(tmp_path):
+    first = _write_snapshot(tmp_path, 5, 8)
+    assert snapshot_times(str(tmp_path)) is None
+    time.sleep(0.1)
+    second = _write_snapshot(tmp_path, 10, 0.05)
+    times = snapshot_times(str(tmp_path))
+    assert times[:2] == pytest.approx((50, 1000 * (second - first)), abs=1)
+    (tmp_path / "snapshot-1-5-9").chmod(0o600)  # its inode no longer shows the end of the write
+    assert snapshot_times(str(tmp_path)) is None

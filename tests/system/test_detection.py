@@ -35,7 +35,8 @@ def run_seeing(
 
 def test_health_finds_the_leader_in_another_network_namespace(cluster: DqliteCluster) -> None:
     done = run_seeing(cluster, [1], "health")
-    (found,) = done.stderr.splitlines()
+    found, caveat = done.stderr.splitlines()
+    assert caveat.endswith("if the trouble comes and goes, add --for 120")
     assert f"(PID {cluster.servers[1].pid}), port 9000, interface eth0 in its network namespace" in found
     assert found.endswith("reading its process and its packets")
     assert (done.returncode, done.stdout.split(" is leader")[0]) == (0, "healthy: server 10.77.0.1")

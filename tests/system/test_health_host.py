@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from raft_dissect import analyze
 from tests.support.drive.command import COMMAND, environment, run
 from tests.support.rig.go_dqlite import GoCluster
 from tests.support.rig.needs import missing_for_go
@@ -63,6 +64,8 @@ def test_a_follower_knows_the_current_roles_and_a_saved_capture_gives_the_same_r
     members = cluster.servers[1].do("members")["members"]
     assert {member["id"] for member in record["members"]} == {member["ID"] for member in members}
     assert run("health", "--json", "--local", file).records[0]["members"] == record["members"]
+    histories = analyze(file).clusters[0].hosts[0].facts.process.histories
+    assert members[0]["Address"] in [history.address for history in histories if history.segments]
 
 
 def test_a_capture_ignores_probes(cluster: GoCluster, tmp_path: Path) -> None:

@@ -51,42 +51,19 @@ class Route(NamedTuple):
     """Whether the address belongs to this network namespace."""
 
 
-class RouteSocket:
+class NetlinkSocket:
     """Queries the network namespace in which it was opened, even after the process leaves it. Needs no privileges."""
 
-    def __init__(self) -> None:
-        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE)
-
-    def links(self) -> list[Link]:
-        """All devices, ordered by index."""
-        for _ in range(_DUMP_ATTEMPTS):
-            responses = list(self._request(_GET_LINK, _DUMP, bytes(_LINK.size)))
-            if not any(flags & _INTERRUPTED for flags, _ in responses):
-                break
-        links = []
-        for _, body in responses:
-            hardware, ifindex, flags = _LINK.unpack_from(body)
-            name = _attribute(body, _LINK.size, _LINK_NAME).rstrip(b"\0")
-            links.append(Link(os.fsdecode(name), ifindex, flags, hardware))
-        return sorted(links, key=lambda link: link.ifindex)
-
-    def route(self, destination: str, source: str | None = None) -> Route | None:
-        """The route between two IP addresses; None if there is none, or if `destination` is a host name."""
-        family = socket.AF_INET6 if ":" in destination else socket.AF_INET
-        try:
-            packed = socket.inet_pton(family, destination)
-            bits = 8 * len(packed)
-            request = _ROUTE.pack(family, bits, bits if source else 0, 0) + _packed(_DESTINATION, packed)
-            if source:
-                request += _packed(_SOURCE, socket.inet_pton(family, source))
-            ((_, body),) = self._request(_GET_ROUTE, _ACK, request)
-        except OSError:
-            return None
-        interface = _attribute(body, _ROUTE.size, _OUTPUT_INTERFACE)
-        return Route(_INTEGER.unpack(interface)[0], _ROUTE.unpack_from(body)[3] == _LOCAL) if interface else None
+    def __init__(self, protocol: int) -> None:
+        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, protocol)
 
     def close(self) -> None:
         self._socket.close()
+
+    def query(self, kind: int, body: bytes) -> bytes:
+        """Return the body of the only response to a request; raises OSError."""
+        ((_, response),) = self._request(kind, _ACK, body)
+        return response
 
     def _request(self, kind: int, flags: int, body: bytes) -> Iterator[tuple[int, bytes]]:
         """Yield the flags and the body of each response; raises OSError."""
@@ -105,11 +82,46 @@ class RouteSocket:
                 at += _aligned(length)
 
 
+class RouteSocket(NetlinkSocket):
+    """Queries links and routes."""
+
+    def __init__(self) -> None:
+        super().__init__(socket.NETLINK_ROUTE)
+
+    def links(self) -> list[Link]:
+        """All devices, ordered by index."""
+        for _ in range(_DUMP_ATTEMPTS):
+            responses = list(self._request(_GET_LINK, _DUMP, bytes(_LINK.size)))
+            if not any(flags & _INTERRUPTED for flags, _ in responses):
+                break
+        links = []
+        for _, body in responses:
+            hardware, ifindex, flags = _LINK.unpack_from(body)
+            name = attribute(body, _LINK.size, _LINK_NAME).rstrip(b"\0")
+            links.append(Link(os.fsdecode(name), ifindex, flags, hardware))
+        return sorted(links, key=lambda link: link.ifindex)
+
+    def route(self, destination: str, source: str | None = None) -> Route | None:
+        """The route between two IP addresses; None if there is none, or if `destination` is a host name."""
+        family = socket.AF_INET6 if ":" in destination else socket.AF_INET
+        try:
+            packed = socket.inet_pton(family, destination)
+            bits = 8 * len(packed)
+            request = _ROUTE.pack(family, bits, bits if source else 0, 0) + _packed(_DESTINATION, packed)
+            if source:
+                request += _packed(_SOURCE, socket.inet_pton(family, source))
+            body = self.query(_GET_ROUTE, request)
+        except OSError:
+            return None
+        interface = attribute(body, _ROUTE.size, _OUTPUT_INTERFACE)
+        return Route(_INTEGER.unpack(interface)[0], _ROUTE.unpack_from(body)[3] == _LOCAL) if interface else None
+
+
 def _packed(kind: int, value: bytes) -> bytes:
     return _ATTRIBUTE.pack(_ATTRIBUTE.size + len(value), kind) + value
 
 
-def _attribute(body: bytes, at: int, wanted: int) -> bytes:
+def attribute(body: bytes, at: int, wanted: int) -> bytes:
     """The value of one attribute in the list that begins at an offset; empty if the attribute is missing."""
     while at < len(body):
         length, kind = _ATTRIBUTE.unpack_from(body, at)

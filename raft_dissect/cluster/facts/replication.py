@@ -263,6 +263,7 @@ class WriteDoubt(NamedTuple):
         "released",
         "busy",
         "waited",
+        "snapshots",
     ]
     seconds: float
     """How long a write took, how long it has been waiting, or how long writes have been failing.
@@ -279,7 +280,8 @@ class WriteDoubt(NamedTuple):
     has stored no heartbeat for this long. With `released`, a lock that is free again was held for this long.
     With `busy`, a sole voter with a high CPU usage has been watched for only this long. With `waited`, a single
     recent statement has waited for this long. With `seemingly_failing`, the responses to an inspected host's encrypted
-    statements have had the size of a common failure for this long.
+    statements have had the size of a common failure for this long. With `snapshots`, `server` frequently takes this
+    long to write a snapshot, and writes are not known to continue meanwhile.
     """
     server: ServerName | None = None
     """The server that the doubt is about, unless that is the leader."""

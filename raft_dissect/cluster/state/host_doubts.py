@@ -33,6 +33,9 @@ _CONFLICTS = (5, 19)
 _MANY_CONFLICTS = 10
 _MIN_FAILURES = 3
 _BUSY_PERCENT = 25
+_SLOW_SNAPSHOT_MS = 2000
+_SNAPSHOT_SHARE = 0.05
+"""Snapshots are frequent if writing them takes this fraction of the time."""
 
 
 def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
@@ -55,6 +58,7 @@ def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
         *missed,
         _losses(evidence),
         stalls,
+        *(_slow_snapshots(view, facts, evidence) for view in facts.hosts),
         *starved,
         _pauses(leader, facts, evidence),
         _released(leader, evidence),
@@ -87,6 +91,22 @@ def _busy(view: HostView, evidence: Evidence) -> WriteDoubt | None:
     if load is None or load.running_percent < _BUSY_PERCENT or watched_ns >= thresholds.STABLE_NS:
         return None
     return WriteDoubt("busy", watched_ns / 1e9) if view.is_sole_voter else None
+
+
+def _slow_snapshots(view: HostView, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
+    """Return a doubt about a voter's slow and frequent snapshots, until one has been watched that stalled nothing."""
+    times = view.facts.process and view.facts.process.snapshots
+    if times is None or view.server not in voters_of(facts) or times.age_ms > 2 * times.interval_ms:
+        return None
+    if times.write_ms < max(_SLOW_SNAPSHOT_MS, _SNAPSHOT_SHARE * times.interval_ms):
+        return None
+    begun_ns = view.place.time_ns - times.age_ms * 1_000_000
+    stalls = [stall for _, clients in evidence.clients for stall in clients.stalls]
+    stalls += [(stall.begun.time_ns, stall.last.time_ns) for stall in facts.commit_stalls]
+    stalls += [(run.first.time_ns, run.last.time_ns) for run in facts.slow_stores]
+    has_stalled = any(last > begun_ns and last - first >= LONG_NS for first, last in stalls)
+    is_cleared = begun_ns >= view.first.time_ns and not has_stalled
+    return None if is_cleared else WriteDoubt("snapshots", times.write_ms / 1000, view.server)
 
 
 def _errors(leader: ServerName, evidence: Evidence) -> WriteDoubt | None:

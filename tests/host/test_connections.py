@@ -1,0 +1,56 @@
+"""The history of real TCP connections, as the kernel reports it."""
+
+import socket
+import subprocess
+import sys
+import time
+
+import pytest
+
+from raft_dissect.capture.processes.finding import Ends
+from raft_dissect.host.connections import peer_history
+from tests.support.drive.command import environment
+from tests.support.rig.network import Network
+from tests.support.skips import needs_clusters
+
+_LOSE = """
+import socket, subprocess
+from raft_dissect.capture.processes.finding import Ends
+from raft_dissect.host.connections import peer_history
+
+listener = socket.create_server(("127.0.0.1", 9000))
+client = socket.create_connection(listener.getsockname())
+accepted = listener.accept()[0]
+rule = "INPUT -p tcp --dport 9000 -m statistic --mode nth --every 100 --packet 0 -j DROP"
+subprocess.run(["iptables", "-w", "-A", *rule.split()], check=True)
+client.send(b"x")
+accepted.recv(1)
+print(*peer_history("", [Ends(client.getsockname(), client.getpeername())])[2:])
+"""
+
+
+@pytest.mark.parametrize(("family", "host"), [(socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::ffff:127.0.0.1")])
+def test_a_connection_with_data_in_one_direction_shows_its_age(family, host):
+    """A socket of the IPv6 family also accepts IPv4, as those of Go do."""
+    with socket.create_server((host, 0), family=family, dualstack_ipv6=family == socket.AF_INET6) as listener:
+        begun = time.monotonic()
+        with socket.create_connection(("127.0.0.1", listener.getsockname()[1])) as client, listener.accept()[0] as own:
+            time.sleep(0.2)
+            own.send(b"x")
+            history = peer_history("peer:1", [Ends(client.getpeername(), client.getsockname())])
+    assert 180 <= history.quiet_ms <= 1000 * (time.monotonic() - begun) + 20  # the kernel counts in jiffies
+    assert (history.address, history.segments - history.retransmissions) == ("peer:1", 1)
+
+
+def test_a_listening_socket_does_not_stand_in_for_a_closed_connection():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        assert peer_history("peer:1", [Ends(listener.getsockname(), ("127.0.0.1", 1))]) is None
+    assert peer_history("peer:1", []) is None
+
+
+@needs_clusters()
+def test_a_dropped_segment_is_counted_as_retransmitted():
+    with Network() as network:
+        network.add(1)
+        command = [*network.command(1), sys.executable, "-c", _LOSE]
+        assert subprocess.check_output(command, env=environment(), text=True, timeout=60).split() == ["2", "1"]
