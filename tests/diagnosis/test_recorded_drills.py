@@ -15,13 +15,14 @@ from tests.support.paths import TEST_DATA
 TRUTHS = {folder: Truth.load(folder) for folder in sorted((TEST_DATA / "drills").iterdir())}
 VIEWS = {f"{folder.name}.{view.name}": (folder, view) for folder, truth in TRUTHS.items() for view in truth.views}
 EVENTS_SHARE = 0.1
+LONG_SECONDS = 90
 
 
 @pytest.mark.parametrize("name", VIEWS)
 def test_report_health_and_events_agree_with_the_injected_fault(name):
-    """`events` takes three quarters of the time, so only thorough runs have it for every view."""
+    """`events` takes three quarters of the time, so only thorough runs have it for every view, and for long ones."""
     folder, view = VIEWS[name]
-    is_sampled = EVERY or random.Random(name).random() < EVENTS_SHARE
+    is_sampled = EVERY or (view.end - view.begin < LONG_SECONDS and random.Random(name).random() < EVENTS_SHARE)
     _, failure = judge_view(folder, TRUTHS[folder], view, commands=COMMANDS if is_sampled else ("report", "health"))
     assert failure == ""
 

@@ -24,7 +24,7 @@ for source in packets:
 sys.exit(", ".join(sorted(set(sys.modules) - before)) or 0)
 """
 LAZY_IMPORTS = """
-import ast, sys
+import ast, re, sys
 from importlib import import_module
 from pathlib import Path
 command = import_module("raft_dissect.commands." + sys.argv[1])
@@ -37,7 +37,8 @@ for name, module in loaded.items():
     if name.startswith(tuple(f"raft_dissect.{stage}" for stage in stages)):
         source = Path(module.__file__)
         text = source.with_name(source.name.partition(".")[0] + ".py").read_text()
-        for function in ast.walk(ast.parse(text)) if "    from " in text or "    import " in text else ():
+        has_inner_import = re.search(r"^ +(from|import) ", text[text.find("def ") :], re.MULTILINE)
+        for function in ast.walk(ast.parse(text)) if has_inner_import else ():
             for node in ast.walk(function) if isinstance(function, ast.FunctionDef) else ():
                 if isinstance(node, ast.ImportFrom):
                     missing.add(node.module)

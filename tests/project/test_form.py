@@ -295,7 +295,7 @@ SMALL = ["odd100-canon-0.9.0.pcap", "dq1-dqlite-1.18.6.node4.pcap", "s1-5n-cowsq
 
 
 @compares
-@pytest.mark.parametrize("seed", range(8 if EVERY else 4))
+@pytest.mark.parametrize("seed", range(8 if EVERY else 2))
 @pytest.mark.parametrize("name", [*SMALL, "s5-canon-0.18.1.pcapng"])
 def test_any_damaged_capture_file(name: str, seed: int, tmp_path: Path) -> None:
     generator = random.Random(f"{name} {seed}")
@@ -330,7 +330,7 @@ def test_any_damaged_capture_of_clients(file: str, seed: int, tmp_path: Path) ->
 
 
 @compares
-@pytest.mark.parametrize("seed", range(12 if EVERY else 4))
+@pytest.mark.parametrize("seed", range(12 if EVERY else 2))
 @pytest.mark.parametrize("name", ["s6-canon-0.18.1.pcap", "s4-64k-canon-0.18.1.pcap"])
 def test_any_bytes_in_messages(name: str, seed: int, tmp_path: Path) -> None:
     """The headers up to TCP are left intact, so that most messages take the fast path."""
