@@ -30,9 +30,11 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.timing import Timing
     from raft_dissect.observed.life_signs import LifeSigns
+    from raft_dissect.observed.observations import EvidenceKind
     from raft_dissect.values import Place
 
 _FAILURES = ("unanswered", "unacknowledged", "unresolved", "unreachable", "rejected")
+_RESPONSES: tuple[EvidenceKind, ...] = ("accepted", "refused", "served")
 _SUSTAINED_NS = 1_500_000_000
 """A TCP sender stalls within a second if it gets no ACKs, so sending new data for longer proves delivery."""
 
@@ -193,6 +195,8 @@ def _is_up(outage: Outage, evidence: Evidence) -> bool:
         return True
     if outage.receiver == evidence.vantage and outage.last > outage.first and not unresolved:
         return True  # the capture runs on the receiver's host
+    if _is_overheard(outage, evidence):
+        return False
     packets = evidence.packets(outage.receiver)
     failed_ns = outage.last_failure_ns(evidence.end)
     if seen := packets.within(outage.first.time_ns + thresholds.IN_FLIGHT_NS, failed_ns):
@@ -202,6 +206,19 @@ def _is_up(outage: Outage, evidence: Evidence) -> bool:
     is_older = (first.kind == "unacknowledged" and first.times == 1) or _is_in_backoff(first, evidence)
     dropped = evidence.drops.last_until(first.place.time_ns)
     return is_older and packets.within(dropped.time_ns if dropped else 0, first.place.time_ns) is not None
+
+
+def _is_overheard(outage: Outage, evidence: Evidence) -> bool:
+    """Whether the capture shows the receiver sending to other servers, but never to the sender.
+
+    A switch floods the packets for a host only while it is unplugged, and hides the periods in which the link works.
+    """
+    if evidence.vantage in (outage.sender, outage.receiver) or evidence.lifecycle:
+        return False
+    name, contacts = outage.receiver, evidence.contacts
+    peers = {to for client, to, route in contacts if client == name and route.timelines("sent")}
+    peers |= {client for client, to, route in contacts if to == name and any(map(route.timelines, _RESPONSES))}
+    return bool(peers) and outage.sender not in peers
 
 
 def _is_in_backoff(failure: Unreached, evidence: Evidence) -> bool:
