@@ -118,6 +118,7 @@ def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
         is_covered = not finding.ended and (kind.subject == "latency" or not named.isdisjoint(finding.servers))
         is_said = is_ongoing(finding) or kind.of_capture or is_covered
         is_notable = finding.severity != "note" or (kind.subject == "writes" and facts.write_doubt is None)
+        is_notable = is_notable or finding.kind == "server_restarted"
         if is_slow_path or (facts.hosts and is_notable and not is_said):
             figures = (" (", finding.detail, ")") if is_slow_path else ()
             found.setdefault(finding.kind, Step(joined("", (finding.summary, *figures)), finding.action))
@@ -177,15 +178,17 @@ def _inferred_steps(facts: ClusterFacts, health: Health, findings: Sequence[Find
 
 
 def _intermittent(facts: ClusterFacts, members: Quorum, findings: Sequence[Finding]) -> Iterator[Step]:
-    """Yield a step for each voter that works now, but keeps going missing. Brief stalls alone are only notes."""
+    """Yield a step for each voter that works now, but keeps going missing. Brief stalls alone do not count."""
     named = {name for finding in findings if is_ongoing(finding) for name in finding.servers[:1]}
-    causes = {found.servers[0]: found for found in reversed(findings) if found.servers and found.severity != "note"}
-    for name in (name for name in members.voters if name in causes and name not in named | facts.still_missing):
+    actions = {found.servers[0]: "check its log" for found in findings if found.kind == "server_restarted"}
+    alarms = (found for found in reversed(findings) if found.servers and found.severity != "note")
+    actions |= {found.servers[0]: found.action for found in alarms}
+    for name in (name for name in members.voters if name in actions and name not in named | facts.still_missing):
         own = (absence for absence in facts.absences if absence.server == name and absence.evidence != "isolated")
         episodes = recurring(((found.begun.time_ns, found.ended.time_ns) for found in own if found.ended), facts)
         if episodes:
             span = duration((episodes[-1][1] - episodes[0][0]) / 1e9)
-            yield Step(f"{server(name)} keeps going missing ({len(episodes)} times in {span})", causes[name].action)
+            yield Step(f"{server(name)} keeps going missing ({len(episodes)} times in {span})", actions[name])
 
 
 def _towards_a_leader(members: Quorum, lasting: Sequence[Finding]) -> Iterator[Step]:

@@ -111,6 +111,7 @@ def _record(condition: Condition, clock: Clock, names: ServerNames) -> Record:
         "writes_succeed": condition.writes_succeed,
         "reason": condition.reason,
         "next_step": condition.next_step,
+        "remarks": list(condition.remarks),
         "estimate": condition.estimated,
         "local": condition.local,
         "members": [_member_record(row, names) for row in condition.table],

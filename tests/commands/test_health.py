@@ -263,6 +263,7 @@ def test_json_is_one_object() -> None:
         "writes_succeed": False,
         "reason": None,
         "next_step": "start server 1 or 2",
+        "remarks": [],
         "estimate": False,
     }
 

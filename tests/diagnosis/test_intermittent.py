@@ -4,16 +4,22 @@ import re
 
 import pytest
 
+from raft_dissect import analyze
 from raft_dissect.cluster.facts import LinkFault
 from raft_dissect.diagnosis.blocked import blocked_links
 from raft_dissect.values import Place
 from raft_dissect.values.host import PeerHistory, SnapshotTimes
+from tests.support.build.absences import refused, without_server_2
 from tests.support.build.client_scripts import A, timed
+from tests.support.build.heartbeats import beat
 from tests.support.build.hosts import LEADING, RUNNING, SECOND, host, write_inspected
 from tests.support.build.packets import START, Address
 from tests.support.build.scripts import PORT, Script, address
+from tests.support.build.tcp_fields import sent_at
+from tests.support.build.transformations import by_time, numbered
 from tests.support.build.workloads import Client, heartbeats
 from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
 
 
 def _traffic(seconds, silent, followers):
@@ -47,6 +53,35 @@ def test_a_voter_that_keeps_hanging_degrades_the_cluster(tmp_path, starts, secon
 def test_a_leader_that_keeps_pausing_is_in_doubt(tmp_path, starts, code):
     done = _health(tmp_path, starts, 2, 65, followers=())
     assert (done.code, "its heartbeats paused for up to 2.5 s" in done.out) == (code, code == 12)
+
+
+def test_a_follower_does_not_take_its_own_outages_for_pauses_of_the_leader(tmp_path):
+    script = Script()
+    for second in (second for second in range(65) if second % 20 not in (5, 6)):
+        script.at(1000 * second).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
+        script.at(1000 * second + 500).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
+    assert "paused" not in run("health", write_inspected(tmp_path, host(2), script.packets(), 65)).out
+
+
+@pytest.mark.parametrize(
+    ("stops", "code", "words"),
+    [((1, 66, 131), 10, "node2 keeps going missing (3 times in 2 min 11 s)"), ((66,), 0, "node2 restarted")],
+    ids=["three times", "once"],
+)
+def test_restarts_are_named_even_if_they_are_too_rare_for_a_restart_loop(tmp_path, stops, code, words):
+    script, refusals, since = Script(), [], 0
+    for stop in (1000 * second for second in stops):
+        without_server_2(beat(script, since, stop, 2, 3).at(stop).kill(2), stop, since := stop + 1000)
+        refusals += sent_at(*refused(stop + 500))
+    packets = numbered(by_time([*beat(script, since, 150_000, 2, 3).packets(), *refusals]))
+    done = run("health", write_inspected(tmp_path, host(1), packets, 150))
+    assert (done.code, words in done.out) == (code, True)
+
+
+def test_packets_that_a_switch_floods_while_a_host_is_unplugged_prove_no_firewall():
+    """At an LXD follower. The other follower is unplugged for 6 s every 35 s, and only then are its packets flooded."""
+    findings = analyze(TEST_DATA / "reported/flapping-link-overheard.pcap.xz").findings
+    assert "firewall" not in [finding.kind for finding in findings]
 
 
 def test_the_time_between_two_outages_of_a_link_is_not_counted_as_blocked():
@@ -107,5 +142,7 @@ _LOSSY = "server node1 has retransmitted 5 % of the segments on its connections 
 )
 def test_the_connections_show_trouble_from_before_the_check(tmp_path, age, retransmissions, term_seconds, hints):
     process = RUNNING._replace(histories=(PeerHistory(address(2), 1000 * age, 1000, retransmissions),))
-    done = run("health", write_inspected(tmp_path, host(1, process=process, term_seconds=term_seconds), LEADING))
+    file = write_inspected(tmp_path, host(1, process=process, term_seconds=term_seconds), LEADING)
+    done, (record,) = run("health", file), run("health", "--json", file).records
     assert (done.code, re.findall(r"; ([^;:]*connections[^;:]*):", done.out)) == (0, hints)
+    assert sum("connections" in remark for remark in record["remarks"]) == len(hints)

@@ -192,7 +192,8 @@ def _pauses(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> Writ
     pauses = [pause for pause in periods if pause[1] - pause[0] >= least_ns and not evidence.drops.within(*pause)]
     is_timed = is_lxd or facts.election_timeout_bounds[1]
     latest = [pause for pause in pauses if is_timed and end_ns - pause[1] < thresholds.STABLE_NS]
-    seconds = _longest_seconds(latest or recurring(pauses, facts))
+    # A follower sees the same pauses if its own link or process keeps failing.
+    seconds = _longest_seconds(latest or (recurring(pauses, facts) if facts.vantage == leader else ()))
     return WriteDoubt("paused", seconds) if seconds else None
 
 
