@@ -1,6 +1,7 @@
 """Faults on real clusters, as seen from one member: the cause is named, and nothing false is reported."""
 
 import random
+from datetime import datetime
 
 import pytest
 
@@ -130,3 +131,11 @@ def test_a_follower_that_waits_for_its_snapshot_claims_no_outage_of_the_cluster(
 
 def test_a_member_whose_handshakes_fail_is_not_said_to_get_no_connections():
     assert [finding["kind"] for finding in diagnosed(47426, "at2.probe.late").alarms] == ["handshakes_aborted"]
+
+
+@pytest.mark.parametrize("view", ["at1.wire.whole", "at3.wire.whole"])
+def test_the_tls_proxy_of_a_blocked_leader_does_not_end_its_hang(view):
+    """A statement blocks the leader for 8.8 s, by its client's log. Meanwhile, its proxy closes a connection."""
+    (back,) = (event for event in diagnosed(47424, view).events if event["event"] == "server_back")
+    begun, ended = (datetime.strptime(back[key][11:26], "%H:%M:%S.%f") for key in ("from", "ended"))
+    assert (ended - begun).total_seconds() == pytest.approx(8.8, abs=1)

@@ -126,7 +126,10 @@ class _Server:
             if asked is not None and (
                 (idle is not None and idle.until == gap.until) or self._was_replaced(first, idle)
             ):
-                yield self._delivery.episode(asked, first, self._returned(gap, idle))
+                ended = self._returned(gap, idle)
+                if ended is not None and ended < asked:  # only its TLS proxy had responded
+                    ended = self._delivery.working.first_from(asked.time_ns)
+                yield self._delivery.episode(asked, first, ended)
             elif (vanished := self._vanished(first)) is not None:
                 yield vanished
             elif idle is not None and (asked := self._unanswered_client(idle)):
