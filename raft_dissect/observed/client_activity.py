@@ -153,6 +153,11 @@ class Session:
         self.database: bytes | None = None
         self.in_transaction = self.has_changes = False
 
+    def abandon(self) -> None:
+        """Forget the open request and transaction, whose end cannot show once the connection is no longer tracked."""
+        self.is_waiting = False
+        self.server.holders.pop(self, None)
+
     def request(self) -> Request:
         """Return the latest request, with the text of its prepared statement."""
         body = self.prepared.get(self.body[:8], self.body[:8]) if self.type in PREPARED else self.body

@@ -130,9 +130,12 @@ class Observer:
         return bool(refused.within(time_ns - _RECONNECT_NS, time_ns) and refused.first_from(time_ns))
 
     def over(self, direction: Direction) -> None:
-        """Record that a connection has ended, or that the engine has evicted it."""
-        if direction.stream.observed is not None:
-            direction.stream.observed.is_over = True
+        """Record that a connection has ended, or that the engine has evicted or replaced it."""
+        observed, session = direction.stream.observed, direction.session
+        if observed is not None:
+            observed.is_over = True
+            if session is not None and observed.end is None:
+                session.abandon()
 
     @staticmethod
     def _is_tls(direction: Direction, segment: Segment) -> bool:

@@ -256,6 +256,14 @@ def test_a_lock_ends_with_its_transaction(how: str) -> None:
     assert (finding.severity, finding.ended is not None, health.state) == ("warning", True, "healthy")
 
 
+def test_a_request_on_a_connection_that_was_replaced_is_no_longer_waiting() -> None:
+    """The capture lacks the response and the close, and the client reuses its port."""
+    again = Connection(A, LEADER, client_isn=7_000_000, server_isn=9_000_000).opening()
+    waiting = holder().execute(300, INSERT, None)
+    assert diagnosed(heartbeats(END), waiting)[1].state != "healthy"
+    assert diagnosed(heartbeats(END), waiting, [(400, frame) for frame in again])[1].state == "healthy"
+
+
 def test_a_statement_that_does_nothing_does_not_show_that_the_lock_is_free() -> None:
     other = Client(A).repeat(every_second(1500), "CREATE TABLE IF NOT EXISTS t (v)")
     findings, health = diagnosed(heartbeats(END), other, refused())
