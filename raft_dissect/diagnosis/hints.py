@@ -12,11 +12,11 @@ from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.util.units import SECOND_NS, duration
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
+    from collections.abc import Collection, Iterator, Mapping
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
-    from raft_dissect.values.host import PeerHistory
+    from raft_dissect.values.host import PeerHistory, ServerProcess
 
 _NEARLY_ALL = 0.9
 _RECENT_SECONDS = 120
@@ -31,7 +31,9 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     name = server(view.server)
     yield from stuck_connections(view, named)
     yield from _aborted_handshakes(view, view.server, named)
-    yield from _past_trouble(facts, view, view.server, named)
+    if not named:  # a known fault explains retransmissions, and the promotion of another member
+        histories = _raft_histories(facts, view, process)
+        yield from (*_reconnections(view, process.started_ns, histories), *_past_losses(view.server, histories))
     if process.has_proxy:
         yield Step(
             f"{name} runs with an HTTPS proxy that does not exempt all members",
@@ -46,27 +48,29 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
         yield Step(f"{name} entered term {view.facts.term} only {duration(max(age, 1))} ago", "")
 
 
-def _past_trouble(
-    facts: ClusterFacts, view: HostView, own: ServerName, named: Collection[ServerName]
-) -> Iterator[Step]:
-    """Describe what the Raft connections of a host have been through before the capture."""
-    leader, process = facts.current_leader, view.facts.process
-    if leader is None or process is None or own in named:
-        return
-    names = {member.address: name for name, member in facts.listed if name not in named and is_sending(facts, name)}
-    peers = {names[found.address]: found for found in process.histories if found.address in names}
-    peers = {name: found for name, found in peers.items() if leader.leader in (own, name)}
-    # A start or an election also opens connections.
-    settled = min((view.place.time_ns - process.started_ns) / SECOND_NS, view.facts.term_seconds or 0)
+def _raft_histories(facts: ClusterFacts, view: HostView, process: ServerProcess) -> dict[ServerName, PeerHistory]:
+    """Return the histories of the connections with the leader, or at the leader with the servers that respond."""
+    leader = facts.current_leader and facts.current_leader.leader
+    peers = (peer for peer in facts.listed if leader in (view.server, peer[0]) and is_sending(facts, peer[0]))
+    names = {member.address: name for name, member in peers}
+    return {names[history.address]: history for history in process.histories if history.address in names}
+
+
+def _reconnections(view: HostView, started_ns: int, histories: Mapping[ServerName, PeerHistory]) -> Iterator[Step]:
+    """Describe the peers that reconnected shortly before the capture, but well after the last start or election."""
+    settled = min((view.place.time_ns - started_ns) / SECOND_NS, view.facts.term_seconds or 0)
     watched = (view.place.time_ns - view.first.time_ns) / SECOND_NS
-    for name, found in peers.items():
-        if watched < found.quiet_ms / 1000 <= min(settled - STARTING_NS / SECOND_NS, _RECENT_SECONDS):
+    for name, history in histories.items():
+        if watched < (age := history.quiet_ms / 1000) <= min(settled - STARTING_NS / SECOND_NS, _RECENT_SECONDS):
             yield Step(
-                f"the Raft connections with {server(name)} are only {duration(found.quiet_ms / 1000)} old",
-                "unless it has just joined or was restarted, check its log and the network",
+                f"the Raft connections with {server(name)} are only {duration(age)} old",
+                "unless it was just promoted or restarted, check its log and the network",
             )
-    lossy = {name: found for name, found in peers.items() if _is_lossy(found)}
-    if lossy:
+
+
+def _past_losses(own: ServerName, histories: Mapping[ServerName, PeerHistory]) -> Iterator[Step]:
+    """Describe the connections that have been lossy on average since they were opened."""
+    if lossy := {name: history for name, history in histories.items() if _is_lossy(history)}:
         share = sum(found.retransmissions for found in lossy.values()) / sum(found.segments for found in lossy.values())
         yield Step(
             f"{server(own)} has retransmitted {100 * share:.0f} % of the segments on its connections with "

@@ -12,7 +12,7 @@ from raft_dissect.values.host import PeerHistory, SnapshotTimes
 from tests.support.build.absences import refused, without_server_2
 from tests.support.build.client_scripts import A, timed
 from tests.support.build.heartbeats import beat
-from tests.support.build.hosts import LEADING, RUNNING, SECOND, host, write_inspected
+from tests.support.build.hosts import LEADING, RUNNING, SECOND, THREE, host, write_inspected
 from tests.support.build.packets import START, Address
 from tests.support.build.scripts import PORT, Script, address
 from tests.support.build.tcp_fields import sent_at
@@ -146,3 +146,10 @@ def test_the_connections_show_trouble_from_before_the_check(tmp_path, age, retra
     done, (record,) = run("health", file), run("health", "--json", file).records
     assert (done.code, re.findall(r"; ([^;:]*connections[^;:]*):", done.out)) == (0, hints)
     assert sum("connections" in remark for remark in record["remarks"]) == len(hints)
+
+
+def test_the_successor_of_a_failed_member_is_not_suspected_for_its_new_connections(tmp_path):
+    process = RUNNING._replace(histories=(PeerHistory(address(2), 40_000, 1000, 0),))
+    facts = host(1, (*THREE, "spare"), probes={4: "refused"}, process=process, term_seconds=900)
+    said = run("health", write_inspected(tmp_path, facts, LEADING)).out
+    assert ("node4 refuses connections" in said, "node2" in said) == (True, False)
