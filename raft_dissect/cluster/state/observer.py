@@ -155,6 +155,8 @@ class Observers:
         self._rebound, self._elections, self._evidence = facts.rebindings, facts.elections, evidence
         self._unreachable = {view.server for view in facts.hosts if is_unreachable(facts, view)}
         self._singled_out = {name for view in facts.hosts for name in singled_out(facts, view)}
+        self._stuck = {(view.server, peer) for view in facts.hosts for peer in view.unacknowledging}
+        """The links on which an inspected host's kernel keeps retransmitting. A short capture may not show that."""
         self._outages: dict[ServerName, dict[ServerName, list[Outage]]] = {}
         """By receiver and sender."""
         for outage in outages:
@@ -362,6 +364,8 @@ class Observers:
         """
         first_ns, last_ns = tested
         period = first_ns - thresholds.RETRY_NS, last_ns
+        if episode.ended is None and (observer, peer) in self._stuck:
+            return False
         if not self._evidence.sees_tcp and (
             self._is_erratic(observer, peer, signs, tested) or self._falls_silent_too(observer, peer, first_ns)
         ):
