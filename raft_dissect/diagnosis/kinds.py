@@ -658,7 +658,7 @@ KINDS: dict[str, Kind] = {
     "handshakes_aborted": Kind(
         "TLS handshakes between members are aborted, as when a certificate has expired or is not trusted",
         None,
-        ("no_leader", "peers_down", *_BLOCKED_LINK_EFFECTS),
+        ("no_leader", "peers_down", "not_contacted", *_BLOCKED_LINK_EFFECTS),
         tracks_end=True,
         evidence_detector=certificates.aborted_handshakes,
         topics=("certificates", "clocks"),

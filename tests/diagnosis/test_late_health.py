@@ -80,3 +80,14 @@ def test_a_removed_member_does_not_claim_that_the_others_have_no_leader():
 def test_a_removed_member_stays_reported_once_its_id_is_known():
     records = run("events", "--json", str(TEST_DATA / "reported" / "removed-member.health.pcapng.xz")).records
     assert [event["event"] for event in records if event.get("kind") == "not_a_member"] == ["finding_begun"]
+
+
+def test_a_follower_that_requests_votes_during_its_snapshot_is_still_receiving_it():
+    (capture,) = (TEST_DATA / "drills").glob("48203-*/*.xz")
+    assert "server 10.77.0.3 is not up to date" in run("health", str(capture)).out
+
+
+def test_failing_handshakes_explain_why_no_peer_is_connected():
+    """All certificates are valid only from tomorrow."""
+    said = run("health", str(TEST_DATA / "services/certificates-not-yet-valid.pcapng.xz")).out
+    assert said.startswith("unknown: every TLS handshake")

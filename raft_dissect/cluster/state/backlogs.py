@@ -68,6 +68,11 @@ def _transfers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Backlog]:
     if facts.current_leader is None:
         return
     leader, end_ns = facts.current_leader.leader, evidence.end.time_ns
+    # Heartbeats wait behind a snapshot, so its receiver may request votes meanwhile, which is no response.
+    for sent in (sent for sent in facts.snapshots[-1:] if (sent.leader, sent.outcome) == (leader, "in_progress")):
+        since_ns = end_ns - _IN_TRANSIT_NS
+        if sent.started.time_ns <= since_ns and evidence.raft_from(leader, sent.follower).first_from(since_ns):
+            yield Backlog(sent.follower, leader, "transfer", sent.started)
     for receiver, route in ((to, route) for name, to, route in evidence.contacts if name == leader):
         responded = evidence.raft_from(receiver, leader).last_until(end_ns)
         if responded is not None and end_ns - responded.time_ns < _IN_TRANSIT_NS:
