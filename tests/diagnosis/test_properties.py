@@ -68,6 +68,7 @@ _ALWAYS = {
         "35629-",
         "36028-",
         "36246-",
+        "27155-",
         "37694-",
         "new-address-ipv6",
         "virtual-address-slow-timers",

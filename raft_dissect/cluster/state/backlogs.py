@@ -127,7 +127,11 @@ def _was_interrupted(ends: set[ServerName], transfer: BulkTransfer, facts: Clust
 
     A stall inside a message looks like a transfer. A saturated link loses packets too, but only while that lasts.
     """
-    first, last = Place(transfer.first.time_ns + thresholds.TOGETHER_NS, 0), transfer.ended
+    # The acknowledgements are readable again only some seconds after a gap, and until then seem to be overdue.
+    begun_ns = transfer.first.time_ns
+    if transfer.bytes is None and evidence.drops.within(begun_ns - thresholds.RECENT_NS, begun_ns):
+        return True
+    first, last = Place(begun_ns + thresholds.TOGETHER_NS, 0), transfer.ended
     settled = Place(last.time_ns + thresholds.TOGETHER_NS, 0)
     own = (fault for fault in facts.link_faults if {fault.sender, fault.receiver} == ends)
     catch_ups = (found for found in facts.catch_ups if {found.leader, found.follower} == ends)
