@@ -39,6 +39,7 @@ def slow_encrypted_links(facts: ClusterFacts, evidence: Evidence) -> Iterator[Fi
                 continue
             # A bulk transfer waits in the queues that it fills itself, so only the minimum describes the path.
             is_loaded = any(backlog.follower == peer for backlog in facts.backlogs)
+            is_loaded = is_loaded or any(name == peer for name, _ in evidence.finished_transfers(known.name))
             if (spread.min if is_loaded else spread.p50) >= HIGH_MEDIAN_RTT_SECONDS:
                 yield high_round_trip(known.name, peer, spread, last)
 

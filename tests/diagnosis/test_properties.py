@@ -38,6 +38,7 @@ _ALWAYS = {
         "commits-what-is-lost",
         "listener-gone.wire",
         "far-apart",
+        "catch-up-then-restart",
         "13217-",
         "0393-",
         "15135-",
