@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from raft_dissect.cluster.state.recurrence import may_recur
 from raft_dissect.diagnosis.words import capital
 from raft_dissect.util.references import Text, joined, template_of
 from raft_dissect.util.reprs import brief
@@ -172,6 +173,5 @@ def last_end(faults: Iterable[LinkFault]) -> Place | None:
 
 def last_unless_recurring(times: Sequence[Place], end: Place | None) -> Place | None:
     """Return the end of a recurring fault, which is its last occurrence; None if the fault may still recur at `end`."""
-    recent = times[-MAX_SEPARATE_FINDINGS:]
-    interval_ns = (recent[-1].time_ns - recent[0].time_ns) / max(len(recent) - 1, 1)
-    return None if end is None or end.time_ns - recent[-1].time_ns <= 2 * interval_ns else recent[-1]
+    recent = [(place.time_ns, place.time_ns) for place in times[-MAX_SEPARATE_FINDINGS:]]
+    return None if end is None or may_recur(recent, end.time_ns) else times[-1]

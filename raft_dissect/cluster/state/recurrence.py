@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.thresholds import FAILING_NS, RECURRING_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts
 
@@ -28,7 +28,10 @@ def recurring(periods: Iterable[Period], facts: ClusterFacts) -> list[Period]:
             episodes[-1] = episodes[-1][0], max(last, episodes[-1][1])
         else:
             episodes.append((first, last))
-    if len(episodes) < _LEAST_EPISODES:
-        return []
-    interval_ns = (episodes[-1][0] - episodes[0][0]) / (len(episodes) - 1)
-    return episodes if end_ns - episodes[-1][1] <= 2 * interval_ns else []
+    return episodes if len(episodes) >= _LEAST_EPISODES and may_recur(episodes, end_ns) else []
+
+
+def may_recur(episodes: Sequence[Period], now_ns: int) -> bool:
+    """Whether the latest of some episodes ended within two of their mean intervals before `now_ns`."""
+    interval_ns = (episodes[-1][0] - episodes[0][0]) / max(len(episodes) - 1, 1)
+    return now_ns - episodes[-1][1] <= 2 * interval_ns
