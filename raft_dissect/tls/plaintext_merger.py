@@ -136,6 +136,8 @@ class _Direction:
         """Sequence number of the first plaintext byte."""
         self.begin: int | None = None
         """Sequence number of the first wire byte that the process counted; None until it is known."""
+        self.passed: int | None = None
+        """Sequence number of the last segment that was emitted as ciphertext, until an ACK of it is emitted."""
         self.seen = 0
         """Wire offset after the latest packet."""
         self.next: int | None = None
@@ -157,6 +159,14 @@ class _Direction:
         """Set the first sequence number, from the SYN."""
         self.is_opened = True
         self.first = self.begin = first
+
+    def takes_last_ack(self, response: Segment) -> bool:
+        """Whether a packet is the first bare ACK of the emitted ciphertext, which would otherwise seem to be lost."""
+        if self.passed is None or self.is_carried or response.length or response.flags != ACK:
+            return False
+        is_acknowledged = 0 < response.acknowledgement - self.passed & _MASK < _FAR_AWAY
+        self.passed = None if is_acknowledged else self.passed
+        return is_acknowledged
 
     def note(self, time_ns: int, segment: Segment) -> None:
         """Keep a packet for alignment. Duplicates are skipped, and the segments of one write are joined."""
@@ -372,7 +382,8 @@ class PlaintextMerger(Packets):
             self._directions[current_key] = current
             current.is_new = is_new
             if current_key in self._passed:  # the clear text must not look like a retransmission of that ciphertext
-                current.first = self._passed.pop(current_key) + _FAR_AWAY & _MASK
+                current.passed = self._passed.pop(current_key)
+                current.first = current.passed + _FAR_AWAY & _MASK
             elif is_new and current_key in self._opened:
                 current.open(self._opened[current_key])
         trim(self._directions, 2 * _MAX_CONNECTIONS)
@@ -382,7 +393,7 @@ class PlaintextMerger(Packets):
         """Emit a packet from an interface, substituting its plaintext if a process recorded any."""
         packet, segment, interface = captured
         direction = None if segment is None else self._directions.get(segment.key)
-        if segment is None or direction is None or segment.flags & SYN:
+        if segment is None or direction is None or segment.flags & SYN or direction.back.takes_last_ack(segment):
             yield from self._block(packet.link_type, packet.file)
             self.add(interface, packet.time_ns, packet.data, packet.original_length)
             if segment is not None and segment.length:

@@ -65,9 +65,12 @@ class Sender:
         self._release(time_ns)
         self._carrying.hold(Packet(frame, time_ns, ETHERNET, len(frame), 0), 0)
 
-    def result(self) -> captures.Result:
+    def packets(self) -> list[Packet]:
         self._release(2**62)
-        return captures.run(packet._replace(frame=frame, file=0) for frame, packet in enumerate(self._packets, 1))
+        return [packet._replace(frame=frame, file=0) for frame, packet in enumerate(self._packets, 1)]
+
+    def result(self) -> captures.Result:
+        return captures.run(self.packets())
 
     def _release(self, now_ns: int) -> None:
         for item in self._carrying.released(now_ns):
@@ -228,6 +231,17 @@ def test_ciphertext_before_the_first_message_does_not_hide_the_plaintext() -> No
         sender.write(5000 + number * 500, HEARTBEAT)
     result = sender.result()
     assert (len(result.messages), transport(result)) == (3, [])
+
+
+def test_a_delayed_ack_of_the_last_ciphertext_is_kept() -> None:
+    """The trace begins between a segment and its ACK."""
+    sender = Sender()
+    sender.capture(0, sender.connection.data(0, b"\x17\x03\x03\x00\x28" + bytes(40)))
+    sender.acknowledge(800, 45)
+    for number in range(3):
+        sender.write(1000 + number * 1500, HEARTBEAT)
+    assert [packet.time_ns for packet in sender.packets()[:2]] == [START, START + 800 * MILLISECOND]
+    assert len(sender.result().messages) == 3
 
 
 def test_a_skipped_payload_costs_no_message_and_no_delay() -> None:
