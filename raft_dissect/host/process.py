@@ -77,7 +77,7 @@ def inspect_process(pid: int, folder: str | None) -> ServerProcess:
     """`folder` is the server's Raft directory. Raises OSError, ValueError or IndexError if the process exits."""
     status = status_of(pid)
     limit = re.search(r"^Max open files +(\d+)", Path(f"/proc/{pid}/limits").read_text(), re.MULTILINE)
-    is_paused = status[0] == b"T" or _is_frozen(pid)
+    is_paused = status[0] == b"T" or _is_frozen(pid) or _is_held_by_debugger(pid)
     stalled_on = [resource for resource, name in _PRESSURE_FILES.items() if _is_stalled(_cgroup_file(pid, name))]
     if "memory" not in stalled_on and waits_for_memory(Path(f"/proc/{pid}/task")):
         stalled_on.append("memory")
@@ -131,10 +131,23 @@ def _age_ns(status: Sequence[bytes]) -> int:
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME) - started_ns
 
 
+def _is_held_by_debugger(pid: int) -> bool:
+    """Whether a tracer has stopped every thread. One such as strace stops single threads, and only for a moment."""
+    with suppress(OSError):  # a thread has exited
+        return all(status_of(f"{pid}/task/{thread}")[0] == b"t" for thread in os.listdir(f"/proc/{pid}/task"))
+    return False
+
+
 def _is_frozen(pid: int) -> bool:
-    """Whether the process waits in the freezer of cgroup v1 or v2. Containers often lack the cgroup's own files."""
+    """Whether the process waits in the freezer of cgroup v1 or v2.
+
+    Containers often lack the cgroup's own files. Since Linux 6.1, only those files show the freezer of v1.
+    """
     with suppress(OSError):
         if re.search("freezer|refrigerator", Path(f"/proc/{pid}/wchan").read_text()):
+            return True
+        group = re.search(r"^\d+:freezer:(/.+)", Path(f"/proc/{pid}/cgroup").read_text(), re.MULTILINE)
+        if group and Path(f"/sys/fs/cgroup/freezer{group[1]}/freezer.state").read_text().strip() == "FROZEN":
             return True
     return "frozen 1" in _cgroup_file(pid, "cgroup.events")
 

@@ -1,8 +1,24 @@
 """What /proc shows about a server's writes. One stall of a disk is one sample, however many writes it delays."""
 
+import ctypes
+import os
+import subprocess
+import time
+from pathlib import Path
+
 import pytest
 
-from raft_dissect.host.process import DiskWrites, SlowAppends, aio_fault, waits_for_memory, write_latency_ms
+from raft_dissect.host.process import (
+    DiskWrites,
+    SlowAppends,
+    aio_fault,
+    inspect_process,
+    waits_for_memory,
+    write_latency_ms,
+)
+
+FREEZER = Path("/sys/fs/cgroup/freezer")
+PTRACE_ATTACH = 16
 
 
 @pytest.mark.parametrize(
@@ -62,3 +78,34 @@ def test_one_thread_at_the_memory_limit_stalls_the_server(tmp_path, function, wa
         (tmp_path / thread).mkdir()
         (tmp_path / thread / "wchan").write_text(name)
     assert waits_for_memory(tmp_path) == waits
+
+
+@pytest.mark.skipif(not os.access(FREEZER / "cgroup.procs", os.W_OK), reason="needs the freezer of cgroup v1")
+def test_a_frozen_process_is_paused():
+    group = FREEZER / f"raft-dissect-{os.getpid()}"
+    state = group / "freezer.state"
+    group.mkdir()
+    with subprocess.Popen(["sleep", "600"]) as process:
+        try:
+            (group / "cgroup.procs").write_text(str(process.pid))
+            assert not inspect_process(process.pid, None).is_paused
+            state.write_text("FROZEN")
+            while state.read_text().strip() != "FROZEN":
+                time.sleep(0.01)
+            assert inspect_process(process.pid, None).is_paused
+        finally:
+            state.write_text("THAWED")
+            process.kill()
+            process.wait()
+            group.rmdir()
+
+
+def test_a_process_that_a_debugger_holds_is_paused():
+    with subprocess.Popen(["sleep", "600"]) as process:
+        try:
+            if ctypes.CDLL(None).ptrace(PTRACE_ATTACH, process.pid, None, None):
+                pytest.skip("ptrace is not permitted")
+            os.waitpid(process.pid, 0)
+            assert inspect_process(process.pid, None).is_paused
+        finally:
+            process.kill()
