@@ -49,6 +49,8 @@ _REJECTIONS = {socket.AF_INET: IPV4_REJECTIONS, socket.AF_INET6: IPV6_REJECTIONS
 _ANCILLARY_BYTES = 256
 _RECEIVED_BYTES = slice(128, 136)
 """`tcpi_bytes_received` in `struct tcp_info`."""
+_RETRANSMISSIONS = slice(100, 104)
+"""`tcpi_total_retrans`, which includes SYNs."""
 _MOST_ALIVE_FIRST: tuple[ProbeOutcome, ...] = (
     "responded",
     "stalled",
@@ -206,8 +208,8 @@ def _handshake(connection: socket.socket, endpoint: str, issuers: list[bytes], a
     with context.wrap_socket(connection, do_handshake_on_connect=False) as secured:
         try:
             secured.do_handshake()
-        except TimeoutError:  # an overloaded prober can run out of time although the server has responded
-            return Probe(endpoint, "responded" if _has_received(secured) else "stalled")
+        except TimeoutError:
+            return Probe(endpoint, _after_timeout(secured))
         except OSError as error:  # an alert, or a server without TLS
             is_plaintext = isinstance(error, ssl.SSLError) and error.reason == "WRONG_VERSION_NUMBER"
             return Probe(
@@ -251,6 +253,16 @@ def _header(connection: ssl.SSLSocket, request: str) -> str:
     return connection.recv(_MAX_HEADER_BYTES).partition(b"\r\n\r\n")[0].decode("latin-1")
 
 
+def _after_timeout(connection: socket.socket) -> ProbeOutcome:
+    """Return the outcome of an unfinished handshake. Only on a path without losses does it implicate the process."""
+    if _has_received(connection):
+        return "responded"  # an overloaded prober can run out of time although the server has responded
+    return "timeout" if _tcp_counter(connection, _RETRANSMISSIONS) else "stalled"
+
+
 def _has_received(connection: socket.socket) -> bool:
-    info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _RECEIVED_BYTES.stop)
-    return int.from_bytes(info[_RECEIVED_BYTES], sys.byteorder) > 1  # the SYN may count as one
+    return _tcp_counter(connection, _RECEIVED_BYTES) > 1  # the SYN may count as one
+
+
+def _tcp_counter(connection: socket.socket, field: slice) -> int:
+    return int.from_bytes(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, field.stop)[field], sys.byteorder)

@@ -130,6 +130,22 @@ def test_a_closed_port_refuses_and_a_process_that_accepts_nothing_stalls():
     assert [result.outcome for result in found] == ["refused", "stalled"]
 
 
+@needs_clusters()
+def test_a_handshake_whose_packets_are_lost_does_not_implicate_the_process():
+    script = """
+import socket
+from raft_dissect.host.probes import probe
+from raft_dissect.values import Member
+
+with socket.create_server(("127.0.0.1", 9000)):
+    print(probe([Member("127.0.0.1:9000", "voter")], 2)[0].outcome)
+"""
+    with Network() as network:
+        network.add(1)
+        network.firewall(1, "-p", "tcp", "--tcp-flags", "PSH", "PSH", "-j", "DROP")
+        assert subprocess.check_output([*network.command(1), sys.executable, "-c", script], text=True) == "timeout\n"
+
+
 def test_a_server_that_has_begun_to_respond_is_not_stalled():
     def handle(connection):
         connection.sendall(b"\x16\x03\x03\x01\x00")  # the header of a record
