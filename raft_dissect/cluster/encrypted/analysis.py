@@ -131,6 +131,9 @@ class EncryptedAnalysis:
         return timing(self._timeout_seconds)
 
     def _is_bulk(self, sender: ServerName, receiver: ServerName) -> bool:
+        """Whether a long message is in transit. A record that happens to start a segment looks like a new message."""
+        if any((transfer.leader, transfer.follower) == (sender, receiver) for transfer in self._transfers):
+            return True
         links = (link for link in self._links if (link.sender, link.receiver.host) == (sender, receiver))
         return any(link.last.time_ns - link.last_turn_ns > self._timing.following_ns for link in links)
 
