@@ -184,6 +184,8 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         term_seconds=facts.term_seconds,
         id_of=facts.id_of and pseudonym(facts.id_of),
         address_instead=facts.address_instead and pseudonym(facts.address_instead),
+        diverted=tuple(map(pseudonym, facts.diverted)),
+        static_neighbours=tuple(map(pseudonym, facts.static_neighbours)),
     )
 
 

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 _NEARLY_ALL = 0.9
 _RECENT_SECONDS = 120
+_SILENT = ("unanswered", "unacknowledged", "unresolved")
 
 
 def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName]) -> Iterator[Step]:
@@ -103,12 +104,32 @@ def stuck_connections(view: HostView, named: Collection[ServerName]) -> Iterator
         )
 
 
+def unusual_paths(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
+    """Yield the host's settings that may explain why it cannot reach some peers. A working host may have them too."""
+    if view.server is None:
+        return
+    failing = {*facts.still_missing, *view.unrouted, *view.unacknowledging}
+    failing |= {lost.receiver for lost in facts.unreached if lost.kind in _SILENT and lost.ended is None}
+    failing |= {name for name, probe in view.probes if probe.outcome in ("timeout", "unreachable")}
+    suspects = {member.address: name for name, member in facts.listed if name in failing}
+    if diverted := [suspects[address] for address in view.facts.diverted if address in suspects]:
+        yield Step(
+            f"{server(view.server)} routes packets for {servers(diverted)} to an interface without its own address",
+            "check `ip route` for an overlapping subnet, such as that of a container bridge or a VPN",
+        )
+    if pinned := [suspects[address] for address in view.facts.static_neighbours if address in suspects]:
+        yield Step(
+            f"{server(view.server)} has a static neighbour entry for {servers(pinned)}",
+            "check that the MAC address in `ip neigh` is still correct",
+        )
+
+
 def _aborted_handshakes(view: HostView, name: ServerName, named: Collection[ServerName]) -> Iterator[Step]:
     """Describe the peers that fail all handshakes. A follower cannot see whether they still reach the leader."""
     peers = [peer for peer in view.attempts.untrusted_peers if peer not in named]
     if peers and name not in named:
         yield Step(
-            f"TLS handshakes from {servers(peers)} to {server(name)} keep failing",
+            f"TLS handshakes between {server(name)} and {servers(peers)} keep failing",
             "compare their cluster certificates and their clocks",
         )
 

@@ -212,9 +212,11 @@ def _process(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
     if process is None or view.is_stopped:
         return
     if process.is_paused and is_absent:
-        detail = "a signal or the cgroup freezer has stopped its process"
+        detail = "a signal, a debugger or the cgroup freezer has stopped its process"
         text = Description("is paused", detail, quorum_impact(facts, name))
-        yield _finding("process_stalled", name, text, Advice("resume it (SIGCONT), or its container"))
+        yield _finding(
+            "process_stalled", name, text, Advice("resume it (SIGCONT) or its container, or detach the debugger")
+        )
     elif process.stalled_on:
         text = Description(f"is stalled on {listed(process.stalled_on)}", "it has been waiting for seconds")
         suspect = "its disk and its file system" if process.stalled_on == ("I/O",) else "the load of its host"
@@ -296,13 +298,21 @@ def _connections(facts: ClusterFacts, view: HostView, name: ServerName, own: Mem
         text = Description("closes new connections instead of starting TLS", "the other members use TLS")
         yield _finding("inbound_failed", name, text, Advice("check its TLS settings and its log"))
     elif is_blocked(facts, view):
-        fault, action = "does not answer the packets", "check the firewall of its host, and its routes"
-        if view.attempts.is_resetting:
-            fault, action = "its host resets the connections", "check its firewall and its NAT rules"
-        text = Description(f"listens, but {fault} from {servers(view.attempts.failing)}")
-        yield _finding("inbound_failed", name, text, Advice(action))
+        yield _blocked(view, name)
     elif is_uncontacted(facts, view) and not (view.attempts.untrusted_peers or any(certificate_faults(facts, view))):
         yield _uncontacted(view, name, own)
+
+
+def _blocked(view: HostView, name: ServerName) -> Finding:
+    """Describe a host that ignores or resets connections. It also ignores the frames for another MAC address."""
+    peers, mac = servers(view.attempts.failing), view.attempts.other_mac
+    fault, action = f"does not answer the packets from {peers}", "check the firewall of its host, and its routes"
+    if view.attempts.is_resetting:
+        fault, action = f"its host resets the connections from {peers}", "check its firewall and its NAT rules"
+    elif mac is not None:
+        fault = f"the packets from {peers} are addressed to {mac}, from which it does not send"
+        action = f"check `ip neigh` on {peers} or the router; if this host has that MAC address, {action}"
+    return _finding("inbound_failed", name, Description(f"listens, but {fault}"), Advice(action))
 
 
 def _uncontacted(view: HostView, name: ServerName, own: Member) -> Finding:

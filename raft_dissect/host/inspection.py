@@ -34,6 +34,7 @@ from raft_dissect.host.queues import (
     unacknowledging_hosts,
     usable_sockets,
 )
+from raft_dissect.host.routes import with_routes
 from raft_dissect.util.addresses import canonical, is_loopback, is_place, split
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint, Member
@@ -49,9 +50,6 @@ if TYPE_CHECKING:
 
 _MAX_CALLERS = 200
 _MAX_HISTORIES = 16
-_LOWER_UP = 0x10000
-"""IFF_LOWER_UP: the link has a carrier."""
-_LOOPBACK_INDEX = 1
 _DISK_SAMPLES = 5
 """The latency of the disk is averaged over this many inspections."""
 
@@ -193,7 +191,7 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
         facts = facts._replace(own=own, has_address=any(map(is_local, hosts)) if hosts else None)
         if facts.has_address is False:
             facts = facts._replace(address_instead=_local_member(own, facts.members, is_local))
-        facts = _with_routes(facts, routes, [*filter(is_local, hosts)])
+        facts = with_routes(facts, routes, [*filter(is_local, hosts)])
         if server is None or facts.process is None:
             return facts
         listeners = [ends.local for ends in server.sockets if ends.is_listening]
@@ -245,22 +243,6 @@ def _local_member(own: Member, members: Sequence[Member], is_local: Callable[[st
         if split(member.address)[1] == port and any(map(is_local, hosts)):
             return member.address
     return None
-
-
-def _with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str]) -> HostFacts:
-    """Add the members to which no packet can be sent. Without `own_hosts`, the server may use another routing table."""
-    if not own_hosts:
-        return facts
-    dead: set[int] = set()
-    with suppress(OSError):
-        dead = {link.ifindex for link in routes.links() if not link.flags & _LOWER_UP}
-    facts, unrouted = facts._replace(is_loopback_down=_LOOPBACK_INDEX in dead), {}
-    for member in facts.members:
-        hosts = [canonical(host) for host in ip_addresses(member) if "%" not in host]
-        found = [route for host in hosts for source in (None, *own_hosts) if (route := routes.route(host, source))]
-        if hosts and all(route.ifindex in dead and not route.is_local for route in found):
-            unrouted[member.address] = bool(found)
-    return facts._replace(unrouted=tuple(unrouted), lacks_carrier=bool(unrouted) and all(unrouted.values()))
 
 
 def _served(member: Member, server: LocalServer) -> Iterator[str]:

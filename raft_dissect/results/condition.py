@@ -18,7 +18,7 @@ from raft_dissect.cluster.state.writes import current_slow_stores
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.doubts import first_doubt, unexplained_delay
 from raft_dissect.diagnosis.findings import Step
-from raft_dissect.diagnosis.hints import short_uptimes, stuck_connections
+from raft_dissect.diagnosis.hints import short_uptimes, stuck_connections, unusual_paths
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
 from raft_dissect.diagnosis.load import burdens
 from raft_dissect.diagnosis.next_step import (
@@ -126,7 +126,7 @@ def condition(
     if found.state == "unknown":  # a member that vanished long ago leaves no other trace
         hints = (Step(note.summary, note.action).text for note in ranked if note.kind == "unresolved_address")
         found = found._replace(next_step=joined("; ", (*hints, found.next_step or "")) or None)
-    found = _with_loads(facts, found)
+    found = _with_suspects(facts, found)
     absences = {absence.server: absence for absence in facts.absences if absence.is_current}
     lasting = tuple(filter(is_ongoing, ranked))
     is_led = found.leader is not None and found.members is not None and not found.members.lacking
@@ -143,13 +143,13 @@ def condition(
     )
 
 
-def _with_loads(facts: ClusterFacts, found: Condition) -> Condition:
-    """Add the load of the inspected servers, if there is trouble that it may explain."""
+def _with_suspects(facts: ClusterFacts, found: Condition) -> Condition:
+    """Add the load and the unusual routes of the inspected hosts, if there is trouble that they may explain."""
     is_troubled = found.state == "degraded" or found.leader is None or found.has_doubts or facts.still_missing
-    loads = [step.text for view in facts.hosts for step in burdens(view)]
-    if not loads or not is_troubled or found.state == "healthy":
+    suspects = [step.text for view in facts.hosts for step in (*unusual_paths(facts, view), *burdens(view))]
+    if not suspects or not is_troubled or found.state == "healthy":
         return found
-    return found._replace(next_step=joined("; ", (found.next_step, *loads)))
+    return found._replace(next_step=joined("; ", (found.next_step, *suspects)))
 
 
 def rendered(found: Condition) -> Condition:
@@ -332,7 +332,7 @@ def _unsure(
         return _without_promotions(known, found.members)
     known = known._replace(remarks=(*known.remarks, *clues(facts, findings)))
     if (doubt := first_doubt(facts, found.members, leader, follower)) is not None:
-        return known._replace(
+        return _with_recent_lag(facts, known, found.members)._replace(
             state="unknown", reason=f"{subject}, but {doubt.fault}", next_step=doubt.action, has_doubts=True
         )
     if follower is not None and (waits := facts.hosts[0].statement_waits):
@@ -345,6 +345,14 @@ def _unsure(
             reason += "; no write was seen"
         return known._replace(reason=reason, next_step=capture_at(facts, found))
     return None
+
+
+def _with_recent_lag(facts: ClusterFacts, known: Condition, members: Quorum) -> Condition:
+    """Do not count a voter towards the fault tolerance while it lags, even if that is too recent for a finding."""
+    doubt = facts.write_doubt
+    if doubt is None or doubt.kind != "behind" or doubt.server is None or doubt.server not in members.voters:
+        return known
+    return known._replace(members=members._replace(behind=tuple(dict.fromkeys((*members.behind, doubt.server)))))
 
 
 def _without_promotions(known: Condition, members: Quorum) -> Condition:

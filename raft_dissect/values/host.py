@@ -32,7 +32,8 @@ ProbeOutcome = Literal["responded", "refused", "stalled", "rejected", "unreachab
 - `responded`: a process answered the TLS handshake, or closed the connection as a server without TLS does.
 - `refused`: the host reset the connection attempt. `stalled`: it accepted the connection, but nothing was sent.
 - `rejected`: an ICMP error refused the attempt, as firewalls do.
-- `unreachable`: there is no route, or neighbour discovery failed. `timeout`: nothing answered.
+- `unreachable`: there is no route, or neighbour discovery failed.
+- `timeout`: nothing answered, or the handshake lost packets and did not finish.
 - `no_port`: nothing was sent, because the probing host has no free ephemeral port for that address.
 """
 AioFault = Literal["unsupported", "exhausted"]
@@ -221,6 +222,10 @@ class HostFacts(NamedTuple):
     """Whether the data directory has the immutable or append-only attribute, so that no segment can be closed."""
     address_instead: str | None = None
     """Another member's address that leads to this host, while that of `own` does not."""
+    diverted: tuple[str, ...] = ()
+    """The addresses of the members that the host takes for neighbours on a link that lacks the address of `own`."""
+    static_neighbours: tuple[str, ...] = ()
+    """The addresses of the members for which the host has a permanent ARP or IPv6 neighbour entry."""
 
     def lasting(self) -> HostFacts:
         """Return only the member list, which a long recording repeats in each file."""

@@ -10,7 +10,7 @@ from tests.support.skips import needs_clusters
 
 pytestmark = needs_clusters()
 
-_INSPECT = """
+_FACTS = """
 import sys
 from raft_dissect.host.inspection import with_addresses
 from raft_dissect.values import Member
@@ -18,17 +18,13 @@ from raft_dissect.values.host import HostFacts
 
 members = tuple(Member(address, "voter") for address in sys.argv[1:])
 facts = with_addresses(HostFacts(members, own=members[0]), None)
-print([sys.argv.index(address) for address in facts.unrouted], facts.lacks_carrier)
-"""
-_SWAPPED = """
-import sys
-from raft_dissect.host.inspection import with_addresses
-from raft_dissect.values import Member
-from raft_dissect.values.host import HostFacts
 
-members = tuple(Member(address, "voter") for address in sys.argv[1:])
-print(with_addresses(HostFacts(members, own=members[0]), None).address_instead)
+def numbers(addresses):
+    return [sys.argv.index(address) for address in addresses]
 """
+_INSPECT = f"{_FACTS}print(numbers(facts.unrouted), facts.lacks_carrier)"
+_UNUSUAL = f"{_FACTS}print(numbers(facts.diverted), numbers(facts.static_neighbours))"
+_SWAPPED = f"{_FACTS}print(facts.address_instead)"
 
 
 @pytest.mark.parametrize(("other", "is_named"), [("{}:9000", True), ("{}:9001", False), ("127.0.0.1:9000", False)])
@@ -55,3 +51,19 @@ def test_a_blackhole_route_and_a_pulled_cable_are_told_apart(addressing, form):
         run("ip", "route", "delete", "blackhole", network.ip(3))
         network.partition([1], "link")
         assert run(*inspect) == "[2, 3] True"
+
+
+@pytest.mark.parametrize(("addressing", "form"), [("ipv4", "{}:9000"), ("ipv6", "[{}]:9000")])
+def test_a_route_into_a_bridge_and_a_static_neighbour_are_noticed(addressing, form):
+    with Network(addressing=addressing) as network:
+        network.add(1)
+
+        def run(*command):
+            return subprocess.check_output([*network.command(1), *command], text=True).strip()
+
+        inspect = sys.executable, "-c", _UNUSUAL, *(form.format(network.ip(host)) for host in (1, 2, 3))
+        assert run(*inspect) == "[] []"
+        run("ip", "link", "add", "docker0", "up", "type", "bridge")
+        run("ip", "route", "add", network.ip(2), "dev", "docker0")
+        run("ip", "neigh", "add", network.ip(3), "lladdr", "02:00:00:00:00:99", "dev", "eth0")
+        assert run(*inspect) == "[2] [3]"

@@ -1,4 +1,4 @@
-"""Queries the kernel for links and routes. Nothing is sent to the network.
+"""Queries the kernel for links, routes and neighbours. Nothing is sent to the network.
 
 Source: rtnetlink(7), linux/netlink.h and linux/rtnetlink.h.
 """
@@ -17,18 +17,23 @@ if TYPE_CHECKING:
 _HEADER = struct.Struct("=IHHII")
 _LINK = struct.Struct("=xxHiI4x")
 """`struct ifinfomsg`: hardware type, index and flags."""
-_ROUTE = struct.Struct("=BBB4xB4x")
-"""`struct rtmsg`: family, prefix lengths of destination and source, and type."""
+_ROUTE = struct.Struct("=BBB4xBI")
+"""`struct rtmsg`: family, prefix lengths of destination and source, type and flags."""
+_NEIGHBOUR = struct.Struct("=B7xH2x")
+"""`struct ndmsg`: family and state."""
 _ATTRIBUTE = struct.Struct("=HH")
 _INTEGER = struct.Struct("=i")
-_ERROR, _DONE, _GET_LINK, _GET_ROUTE = 2, 3, 18, 26
+_ERROR, _DONE, _GET_LINK, _GET_ROUTE, _GET_NEIGHBOUR = 2, 3, 18, 26, 30
 _REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
 _INTERRUPTED = 0x10
 """NLM_F_DUMP_INTR: the table changed during the dump, which may therefore be incomplete."""
 _DUMP_ATTEMPTS = 10
 _LINK_NAME = 3
-_DESTINATION, _SOURCE, _OUTPUT_INTERFACE = 1, 2, 4
+_DESTINATION, _SOURCE, _OUTPUT_INTERFACE, _GATEWAY, _VIA = 1, 2, 4, 5, 18
 _LOCAL = 2
+_TABLE_ENTRY = 0x2000
+"""RTM_F_FIB_MATCH: return the matching entry, which names the device of a local address instead of loopback."""
+_PERMANENT = 0x80
 _BUFFER = 65536
 
 
@@ -49,6 +54,7 @@ class Route(NamedTuple):
     ifindex: int
     is_local: bool
     """Whether the address belongs to this network namespace."""
+    has_gateway: bool = False
 
 
 class NetlinkSocket:
@@ -83,7 +89,7 @@ class NetlinkSocket:
 
 
 class RouteSocket(NetlinkSocket):
-    """Queries links and routes."""
+    """Queries links, routes and neighbours."""
 
     def __init__(self) -> None:
         super().__init__(socket.NETLINK_ROUTE)
@@ -103,18 +109,38 @@ class RouteSocket(NetlinkSocket):
 
     def route(self, destination: str, source: str | None = None) -> Route | None:
         """The route between two IP addresses; None if there is none, or if `destination` is a host name."""
+        return self._route(destination, source, 0)
+
+    def device_of(self, address: str) -> int | None:
+        """The index of the device that has a local IP address; None if there is none."""
+        entry = self._route(address, None, _TABLE_ENTRY)
+        return entry.ifindex if entry and entry.is_local else None
+
+    def static_neighbours(self) -> set[str]:
+        """The IP addresses whose MAC addresses are configured, so that they are never resolved; raises OSError."""
+        return {
+            socket.inet_ntop(family, attribute(body, _NEIGHBOUR.size, _DESTINATION))
+            for _, body in self._request(_GET_NEIGHBOUR, _DUMP, bytes(_NEIGHBOUR.size))
+            for family, state in [_NEIGHBOUR.unpack_from(body)]
+            if state & _PERMANENT and family in (socket.AF_INET, socket.AF_INET6)
+        }
+
+    def _route(self, destination: str, source: str | None, flags: int) -> Route | None:
         family = socket.AF_INET6 if ":" in destination else socket.AF_INET
         try:
             packed = socket.inet_pton(family, destination)
             bits = 8 * len(packed)
-            request = _ROUTE.pack(family, bits, bits if source else 0, 0) + _packed(_DESTINATION, packed)
+            request = _ROUTE.pack(family, bits, bits if source else 0, 0, flags) + _packed(_DESTINATION, packed)
             if source:
                 request += _packed(_SOURCE, socket.inet_pton(family, source))
             body = self.query(_GET_ROUTE, request)
         except OSError:
             return None
         interface = attribute(body, _ROUTE.size, _OUTPUT_INTERFACE)
-        return Route(_INTEGER.unpack(interface)[0], _ROUTE.unpack_from(body)[3] == _LOCAL) if interface else None
+        if not interface:
+            return None
+        has_gateway = any(attribute(body, _ROUTE.size, kind) for kind in (_GATEWAY, _VIA))
+        return Route(_INTEGER.unpack(interface)[0], _ROUTE.unpack_from(body)[3] == _LOCAL, has_gateway)
 
 
 def _packed(kind: int, value: bytes) -> bytes:

@@ -34,11 +34,13 @@ class Attempts(NamedTuple):
     untrusted_outsider: str | None = None
     """A host that is no member, and whose TLS handshakes are all aborted after a certificate was presented."""
     untrusted_peers: tuple[ServerName, ...] = ()
-    """The members whose handshakes with the server fail in that way."""
+    """The members whose handshakes with the server fail in that way, in either direction."""
     rejected_locally: tuple[ServerName, ...] = ()
     """The peers to which the server's connections are refused, although no packet of them leaves its host."""
     is_resetting: bool = False
     """Whether its host was still refusing one of `failing` when it was inspected. A listener itself never does."""
+    other_mac: str | None = None
+    """The MAC address to which packets for the server's address are sent, if its host sends from a different one."""
 
 
 class MissingRoutes(NamedTuple):
@@ -186,6 +188,11 @@ class HostView(NamedTuple):
         """Whether a probe has reached a member of this cluster."""
         has_responded = any(probed == name and probe.outcome == "responded" for probed, probe in self.probes)
         return has_responded and name not in (*self.strangers, *self.unanswering, *self.closing)
+
+    def distrusts(self, peer: ServerName) -> bool:
+        """Whether a peer fails its handshakes, or has a certificate with which it must. It cannot vote then."""
+        probes = (probe for name, probe in self.probes if name == peer != self.server)
+        return peer in self.attempts.untrusted_peers or any(self.is_expired(p) or self.is_premature(p) for p in probes)
 
     def is_expired(self, probe: Probe) -> bool:
         """Whether the validity of a probed certificate has ended, by this host's clock."""

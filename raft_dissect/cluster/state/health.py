@@ -79,7 +79,7 @@ def _active_since(facts: ClusterFacts, end: Place) -> Place:
 
 def _is_active(facts: ClusterFacts, name: ServerName, since: Place) -> bool:
     """Whether a server sent a message since `since`, tried to connect without being cut off, or is seen to run."""
-    if any(view.shows_running(name) for view in facts.hosts):
+    if any(view.shows_running(name) and not view.distrusts(name) for view in facts.hosts):
         return True
     unreached = {fault.receiver for fault in facts.link_faults if fault.stops_raft and not fault.ended}
     unreached |= {found.server for found in facts.absences if found.evidence == "isolated" and not found.ended}

@@ -140,24 +140,36 @@ def _attempts(
     tried += [failure for failure in failures if failure[0] in callers - {*here, *peers} and failure[1] in here]
     refused = (sender for sender, host, kind in failures if kind == "refused" and host not in (sender, *here, *peers))
     outsiders = (sender for sender in refused if sender not in peers and not is_loopback(sender))
-    untrusted = _untrusted(here, port, observations)
+    aborted = _aborted(port, observations)
+    untrusted = {client for client, listener in aborted if listener in here}
+    either_way = untrusted | {listener for client, listener in aborted if client in here}
     return Attempts(
         failing=tuple(dict.fromkeys(name for name, host, kind in tried if host in here and kind != "unresolved")),
         other_host=next((host for _, host, _ in tried if host not in here and host not in peers), None),
         is_turned_away=own.role == "voter" and _is_turned_away(view, here, peers, observations, end_ns),
         refused_outsider=next(outsiders, None) if view.is_on_loopback else None,
         untrusted_outsider=min(untrusted - {*here, *peers}, default=None),
-        untrusted_peers=tuple(dict.fromkeys(name for host, name in peers.items() if host in untrusted - here)),
+        untrusted_peers=tuple(dict.fromkeys(name for host, name in peers.items() if host in either_way - here)),
         is_resetting=any(lost.sender in routed and split(lost.address)[0] in here for lost in resets),
+        other_mac=_other_mac(here, observations),
     )
 
 
-def _untrusted(here: Collection[str], port: str, observations: Observations) -> set[str]:
-    """Return the hosts whose handshakes with the local server all fail on a certificate."""
+def _other_mac(here: Collection[str], observations: Observations) -> str | None:
+    for host in sorted(here):
+        sending = observations.sources.mac_of(host)
+        claims = observations.hardware.claims.get(host, ()) if sending else ()
+        if other := next((claim.mac for claim in claims if claim.mac != sending), None):
+            return other
+    return None
+
+
+def _aborted(port: str, observations: Observations) -> set[tuple[str, str]]:
+    """Return the connecting and the listening host of each route whose handshakes all fail on a certificate."""
     return {
-        client
+        (client, split(address)[0])
         for client, address, route in (observations.all_routes() if observations.sees_aborts else ())
-        if split(address)[0] in here and split(address)[1] == port and not route.timelines("secured")
+        if split(address)[1] == port and not route.timelines("secured")
         if sum(abort.has_certificate for abort in route.aborts) >= MIN_REFUSALS
     }
 

@@ -398,6 +398,8 @@ def _raft_flows(outage: Outage, evidence: Evidence) -> bool:
 def _kind(outage: Outage, evidence: Evidence) -> LinkFaultKind:
     if outage.of_kind("unanswered"):
         return "filtered"
+    if _loses_at_random(outage, evidence):
+        return "blocked"
     if not _are_large(outage.failures):
         return "mtu" if _is_overtaken(outage, evidence) else "blocked"
     receiver, sender = outage.receiver, outage.sender
@@ -407,6 +409,15 @@ def _kind(outage: Outage, evidence: Evidence) -> LinkFaultKind:
     if outage.ended is None and _attempts(outage.failures) <= thresholds.MIN_REFUSALS:
         until_ns = evidence.end.time_ns  # the outage predates the capture, and retransmissions have become rare
     return "mtu" if small.within(outage.first.time_ns, until_ns) else "blocked"
+
+
+def _loses_at_random(outage: Outage, evidence: Evidence) -> bool:
+    """Whether a retransmission succeeded on a link around its ongoing outage. One that exceeds the MTU never does."""
+    sender, receiver = outage.sender, outage.receiver
+    losses = [loss for route in evidence.routes(receiver, sender) for loss in route.losses if loss.by_client]
+    losses += [loss for route in evidence.routes(sender, receiver) for loss in route.losses if not loss.by_client]
+    period = range(outage.first.time_ns - thresholds.RETRY_NS, outage.last.time_ns)
+    return outage.ended is None and any(loss.place.time_ns in period for loss in losses)
 
 
 def _is_overtaken(outage: Outage, evidence: Evidence) -> bool:

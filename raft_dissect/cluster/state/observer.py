@@ -153,6 +153,7 @@ class Observers:
 
     def __init__(self, outages: Sequence[Outage], facts: ClusterFacts, evidence: Evidence) -> None:
         self._rebound, self._elections, self._evidence = facts.rebindings, facts.elections, evidence
+        self._vantage = facts.vantage
         self._unreachable = {view.server for view in facts.hosts if is_unreachable(facts, view)}
         self._singled_out = {name for view in facts.hosts for name in singled_out(facts, view)}
         self._stuck = {(view.server, peer) for view in facts.hosts for peer in view.unacknowledging}
@@ -335,7 +336,8 @@ class Observers:
         """Whether a third host responded while TCP failed, which needs no listener on the observer's side."""
         if any(map(_drew_an_error, failing)):
             return True
-        observer, *others = {outage.sender for outage in failing}
+        senders = {outage.sender for outage in failing}
+        observer, *others = {*map(self._host_of, senders)}
         if others:
             # Several hosts do not lose their links at once, unless nothing shows that the network works at all.
             return any(outage.of_kind("unresolved") for outage in failing) or self._shows_a_response
@@ -345,8 +347,15 @@ class Observers:
             return False
         if observer == self._evidence.vantage and not self._evidence.packets(observer).within(*tested):
             return False  # it receives, but not even its ACKs leave the host
-        hosts = (found for found in self._evidence.packets_by_host if found[0] not in (observer, episode.server))
+        involved = {observer, episode.server, *senders}
+        hosts = (found for found in self._evidence.packets_by_host if found[0] not in involved)
         return any(self._witnesses(observer, *found, episode, tested) for found in hosts)
+
+    def _host_of(self, sender: ServerName) -> ServerName:
+        """Attribute a source that is no member to the capture point. It may be a second address, and is no witness."""
+        evidence = self._evidence
+        is_member = evidence.links(sender) or evidence.routes(sender) or evidence.is_listed(sender)
+        return sender if is_member or self._vantage is None else self._vantage
 
     @cached_property
     def _shows_a_response(self) -> bool:
