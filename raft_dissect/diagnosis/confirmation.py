@@ -46,13 +46,11 @@ def return_ns(absence: Absence, facts: ClusterFacts) -> int:
     """Return how long a server must have been back.
 
     A host that sends again is still missing if the next retransmission does not reach it. If the process was running
-    all along, it follows its leader again only if it has stopped requesting votes. In TLS, the proxy of a hung
-    server still opens and closes connections, which looks like a recovery until the next requests go unanswered.
+    all along, it follows its leader again only if it has stopped requesting votes.
     """
     if absence.kind == "gone" and absence.reached is None:
         return thresholds.BACKOFF_NS + thresholds.BLOCKED_NS  # until the next attempt, and until that has failed
-    is_doubtful = absence.kind in ("cut_off", "unresponsive") or (facts.estimated and absence.kind == "hung")
-    is_doubtful = is_doubtful or _may_share_source(absence.server, facts)
+    is_doubtful = absence.kind in ("cut_off", "unresponsive") or _may_share_source(absence.server, facts)
     return facts.timing.campaign_ns if is_doubtful else 0
 
 

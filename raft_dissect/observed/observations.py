@@ -49,6 +49,7 @@ _address_text = lru_cache(maxsize=1024)(str)
 EvidenceKind = Literal[
     "sent",
     "served",
+    "answered",
     "accepted",
     "lived",
     "held",
@@ -64,6 +65,7 @@ EvidenceKind = Literal[
 """The kinds of evidence that the connections to a port can provide.
 
 - `sent`, `served`: payload from the client, or from the server.
+- `answered`: payload from the server, without TLS handshakes and alerts, which its proxy sends even if it is blocked.
 - `accepted`: the TCP handshake completed. `refused`: a SYN was answered with RST.
 - `lived`, `held`: the server process, or the client process, had the connection open.
 - `brief`: the connection ended immediately.
@@ -72,7 +74,7 @@ EvidenceKind = Literal[
 - `selective`: small segments arrived, but a large one did not.
 - `led`, `leaderless`: the server answered dqlite's `Leader` request with a leader, or without one.
 """
-_PAYLOAD_KINDS: tuple[EvidenceKind, ...] = ("sent", "served")
+_PAYLOAD_KINDS: tuple[EvidenceKind, ...] = ("sent", "served", "answered")
 _INTERVAL_KINDS: tuple[EvidenceKind, ...] = ("accepted", "lived", "held", "brief", "greeted", "stalled")
 """The kinds of evidence of which a connection provides at most one interval."""
 
@@ -128,6 +130,7 @@ class ObservedConnection:
         "_client_ns",
         "accepted",
         "alert",
+        "answered",
         "client",
         "end",
         "found",
@@ -151,6 +154,8 @@ class ObservedConnection:
         self.observations = observations
         self.client, self.server = client, server
         self.sent, self.served = sent, served
+        self.answered: Activity | None = None
+        """The server's TLS records that carry data; None if its records are not followed."""
         self.accepted: Place | None = None
         self.found: Place | None = None
         """The first captured packet of a connection that was opened before the capture started."""
@@ -202,7 +207,7 @@ class ObservedConnection:
         that this assumption was wrong.
         """
         self.client, self.server, self.sent, self.served = self.server, self.client, self.served, self.sent
-        self.alert = None
+        self.alert = self.answered = None
         if self.end is not None:
             self.end = self.end._replace(by_client=not self.end.by_client)
 
@@ -227,6 +232,8 @@ class ObservedConnection:
         """Return the intervals in which the connection provided the evidence `evidence_kind`; None if it never did."""
         if evidence_kind in _PAYLOAD_KINDS:
             activity = self.sent if evidence_kind == "sent" else self.served
+            if evidence_kind == "answered" and self.answered is not None:
+                activity = self.answered
             return activity.timeline() if activity.last_ns else None
         places = self.places(evidence_kind)
         if not places:

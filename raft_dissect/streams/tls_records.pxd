@@ -16,6 +16,7 @@ cpdef bint starts_record(bytes data) except -1
 
 cdef class RecordFollower:
     cdef Activity _activity
+    cdef Activity _answered
     cdef bytes _body
     cdef bint _by_client
     cdef object _connection

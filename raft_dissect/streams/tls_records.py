@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
+from raft_dissect.observed.activity import Activity
 from raft_dissect.observed.observations import End, TlsRecord
 from raft_dissect.observed.saturation import Saturation
 from raft_dissect.streams import tls_handshakes
@@ -12,7 +13,6 @@ from raft_dissect.util import octets
 from raft_dissect.values.messages import Place
 
 if TYPE_CHECKING:
-    from raft_dissect.observed.activity import Activity
     from raft_dissect.observed.observations import ObservedConnection
 
 # Private names are C constants in the compiled build.
@@ -54,6 +54,7 @@ class RecordFollower:
 
     __slots__ = (
         "_activity",
+        "_answered",
         "_body",
         "_by_client",
         "_connection",
@@ -73,6 +74,8 @@ class RecordFollower:
         """`activity` is the connection's `sent` or `served`, and identifies the direction."""
         self._connection, self._activity, self._records = connection, activity, records
         self._by_client = activity is connection.sent
+        self._answered = None if self._by_client else Activity()
+        connection.answered = self._answered or connection.answered
         self._senders = connection.observations.heartbeats.senders
         self._next = _UNKNOWN
         self._header = b""
@@ -134,14 +137,17 @@ class RecordFollower:
     def _complete(self, place: Place) -> None:
         connection, kind, body = self._connection, self._kind, self._body
         self._kind, self._body = _NO_RECORD, b""
-        if connection.handshake is not None:
-            connection.handshake.record(self._by_client, kind, self._size, body, place)
-            if not connection.handshake.is_open:
+        handshake = connection.handshake
+        if handshake is not None:
+            handshake.record(self._by_client, kind, self._size, body, place)
+            if not handshake.is_open:
                 connection.handshake = None
         if kind == _APPLICATION_DATA:
             self._records.append(_new_tuple(TlsRecord, (connection, self._by_client, self._size, place, self._is_turn)))
             if self._size == _ENCRYPTED_ALERT:
                 connection.note_alert(End(place, self._by_client))
+            elif self._answered is not None and handshake is None:
+                self._answered.note(place[0], place[1], place[2])
 
     def _skip(self, missing: int) -> None:
         """Skip a hole. If the hole hides a header, resynchronize at the next header found."""

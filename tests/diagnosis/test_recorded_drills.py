@@ -112,7 +112,9 @@ def test_a_candidate_that_is_receiving_a_snapshot_is_not_cut_off():
 def test_a_follower_mentions_the_peer_whose_certificate_it_rejects():
     """The certificate of server 1 has expired. Server 3 follows server 2."""
     (capture,) = (TEST_DATA / "drills").glob("47120-*/at3.health.late.*")
-    assert "TLS handshakes from server 10.77.0.1 to server 10.77.0.3 keep failing" in run("health", str(capture)).out
+    assert (
+        "TLS handshakes between server 10.77.0.3 and server 10.77.0.1 keep failing" in run("health", str(capture)).out
+    )
 
 
 def test_three_members_with_two_voters_are_not_healthy_at_a_follower():
@@ -133,9 +135,12 @@ def test_a_member_whose_handshakes_fail_is_not_said_to_get_no_connections():
     assert [finding["kind"] for finding in diagnosed(47426, "at2.probe.late").alarms] == ["handshakes_aborted"]
 
 
-@pytest.mark.parametrize("view", ["at1.wire.whole", "at3.wire.whole"])
-def test_the_tls_proxy_of_a_blocked_leader_does_not_end_its_hang(view):
-    """A statement blocks the leader for 8.8 s, by its client's log. Meanwhile, its proxy closes a connection."""
-    (back,) = (event for event in diagnosed(47424, view).events if event["event"] == "server_back")
+@pytest.mark.parametrize(
+    ("seed", "view", "seconds"),
+    [(47424, "at1.wire.whole", 8.8), (47424, "at3.wire.whole", 8.8), (48206, "at3.wire.whole", 17)],
+)
+def test_the_tls_proxy_of_a_blocked_leader_does_not_end_its_hang(seed, view, seconds):
+    """The client's log shows how long a statement blocks the leader. Its proxy still opens and closes connections."""
+    (back,) = (event for event in diagnosed(seed, view).events if event["event"] == "server_back")
     begun, ended = (datetime.strptime(back[key][11:26], "%H:%M:%S.%f") for key in ("from", "ended"))
-    assert (ended - begun).total_seconds() == pytest.approx(8.8, abs=1)
+    assert (ended - begun).total_seconds() == pytest.approx(seconds, abs=1)

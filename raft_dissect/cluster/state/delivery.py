@@ -35,7 +35,7 @@ class Delivery:
 
         This is slow to compute with many clients, so check its Raft traffic first.
         """
-        return self._raft | self._evidence.at_port(self._name, "served")
+        return self._raft | self._evidence.at_port(self._name, "answered")
 
     def episode(self, shown: Place, begun: Place, ended: Place | None, asked: Place | None = None) -> Episode:
         """Observe the lower layers during a silent period.

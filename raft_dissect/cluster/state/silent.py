@@ -126,10 +126,7 @@ class _Server:
             if asked is not None and (
                 (idle is not None and idle.until == gap.until) or self._was_replaced(first, idle)
             ):
-                ended = self._returned(gap, idle)
-                if ended is not None and ended < asked:  # only its TLS proxy had responded
-                    ended = self._delivery.working.first_from(asked.time_ns)
-                yield self._delivery.episode(asked, first, ended)
+                yield self._delivery.episode(asked, first, self._returned(gap, idle))
             elif (vanished := self._vanished(first)) is not None:
                 yield vanished
             elif idle is not None and (asked := self._unanswered_client(idle)):
@@ -141,6 +138,8 @@ class _Server:
         asked = self._unanswered(self._evidence.at_port(self._name, "sent"), idle)
         if asked is None or self._evidence.raft_to(self._name).within(asked.time_ns, asked.time_ns):
             return None  # the response to a Raft request needs another connection, which may be stuck
+        if self._evidence.at_port(self._name, "served").within(asked.time_ns, asked.time_ns + thresholds.TOGETHER_NS):
+            return None  # the client may have sent only a handshake, which was answered
         return asked if (idle.until or self._end).time_ns - asked.time_ns >= self._timing.following_ns else None
 
     def _may_have_closed(self, last: Place) -> bool:
