@@ -101,7 +101,7 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     for view in facts.hosts:
         if (waiting := unaccepted(view)) is not None:
             return waiting
-        if view.server == follower and (mismatch := _other_id(view)) is not None:
+        if view.server == follower and (mismatch := _other_id(view) or _own_cluster(view)) is not None:
             return mismatch
         if view.server in (follower, *voters_of(facts)) and (young := recent_start(view)) is not None:
             return young
@@ -136,6 +136,16 @@ def _other_id(view: HostView) -> Step | None:
     return Step(
         "the member list has another id at this member's address, so this member's vote may not count",
         "run `sudo raft-dissect disk` before you stop any voter",
+    )
+
+
+def _own_cluster(view: HostView) -> Step | None:
+    """Return the doubt about a follower that could elect itself. Its directory was probably empty at its start."""
+    if not view.is_sole_voter or view.facts.configuration_index is None:
+        return None
+    return Step(
+        "its own log makes it the only voter, so it can become a second leader",
+        "check whether its data directory was replaced or is not mounted, and read `raft-dissect explain membership`",
     )
 
 

@@ -45,7 +45,7 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
     if health.leader is None:  # what a server without a leader infers from silence is less certain
         aborts = (finding for finding in findings if finding.kind == "handshakes_aborted" and is_ongoing(finding))
         if health.state == "no_leader" and any(absence.server not in covered for absence in health.members.missing):
-            steps.append(Step("", bring_back(health.members)))
+            steps.append(_restore(health.members))
         else:
             hung = (found for found in health.members.missing if found.kind == "hung" and found.server not in covered)
             steps += [_about_absence(facts, absence, ()) for absence in hung]
@@ -144,6 +144,18 @@ def _is_remark(finding: Finding, health: Health) -> bool:
     return health.leader is not None and all(name in health.members.others for name in finding.servers)
 
 
+def _restore(members: Quorum) -> Step:
+    """Say what is wrong with the missing voters. If all are down, the advice to start them says it."""
+    by_kind: dict[AbsenceKind, list[ServerName]] = {}
+    for absence in sorted(members.missing, key=lambda absence: str(absence.server)):
+        by_kind.setdefault(absence.kind, []).append(absence.server)
+    states = (
+        f"{servers(names)} {'are' if names[1:] else 'is'} {_ABSENCES[kind].fault.removeprefix('is ')}"
+        for kind, names in by_kind.items()
+    )
+    return Step("" if {*by_kind} == {"down"} else ", and ".join(states), bring_back(members))
+
+
 def _towards_a_quorum(members: Quorum, direct: Sequence[Finding]) -> Iterator[Step]:
     """Yield the direct findings that say more than that a voter is missing, and the voters to bring back.
 
@@ -157,7 +169,7 @@ def _towards_a_quorum(members: Quorum, direct: Sequence[Finding]) -> Iterator[St
         if finding not in plain or finding.servers[0] not in missing - stopped:
             yield Step(finding.summary, finding.action, is_direct=True)
     if missing - stopped:
-        yield Step("", bring_back(members))
+        yield _restore(members)
     yield from (step._replace(is_direct=True) for step in _grouped(others))
 
 
@@ -194,11 +206,11 @@ def _intermittent(facts: ClusterFacts, members: Quorum, findings: Sequence[Findi
 def _towards_a_leader(members: Quorum, lasting: Sequence[Finding]) -> Iterator[Step]:
     """Yield the action for the main cause of a lost leader, and for a missing voter that it does not cover."""
     if members.lacking or len(members.missing) > 1:
-        yield Step("", bring_back(members))
+        yield _restore(members)
     elif lasting:
         yield Step(KINDS[lasting[0].kind].headline, lasting[0].action)
         if any(absence.server not in lasting[0].servers for absence in members.missing):
-            yield Step("", bring_back(members))
+            yield _restore(members)
 
 
 def _faults(
@@ -280,7 +292,9 @@ def capture_at(facts: ClusterFacts, health: Health) -> str:
     assert health.leader is not None
     leader = health.leader.leader
     if facts.vantage == leader and health.members.is_known:
-        return "check that the member list is current, that the leader can resolve and reach each voter, and the MTU"
+        action = "check that the member list is current, that the leader can resolve and reach each voter, and the MTU"
+        unseen = health.members.unseen
+        return f"run `sudo raft-dissect health` on {servers(unseen)}; {action}" if unseen and facts.hosts else action
     if facts.vantage == leader:
         return "capture for 2 minutes, or add --members"
     where = f"capture on the leader ({server(leader)})"

@@ -485,6 +485,19 @@ def test_a_host_without_a_carrier_blames_no_peer(capture):
     assert "quorum" not in done.out
 
 
+@pytest.mark.parametrize(("field", "words"), [("diverted", "overlapping subnet"), ("static_neighbours", "`ip neigh`")])
+def test_an_unusual_path_is_mentioned_only_if_its_peer_cannot_be_reached(capture, field, words):
+    def line(peer):
+        return run("health", capture(host(1, probes={3: "timeout"}, **{field: (address(peer),)}), FOLLOWING)).out
+
+    assert words in line(3)
+    assert words not in line(2)
+
+
+def test_a_leader_refers_to_the_voter_that_it_does_not_hear(capture):
+    assert "; run `sudo raft-dissect health` on server node3; " in run("health", capture(host(1), FOLLOWING)).out
+
+
 def test_a_missing_route_is_ignored_while_that_member_keeps_responding(capture):
     assert health(capture(host(1, unrouted=(address(2),)), LEADING))["state"] == "healthy"
 

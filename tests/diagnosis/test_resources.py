@@ -32,7 +32,7 @@ def test_a_spare_does_not_take_a_tls_handshake_for_a_working_voter():
 
 def test_both_voters_with_frozen_file_systems_are_named():
     said = line("frozen-followers")
-    assert all(part in said for part in ("server 10.77.0.2", "server 10.77.0.3", "quorum is probably lost"))
+    assert said.startswith("no leader: 1/3 voters up; quorum needs 2; servers 10.77.0.2 and 10.77.0.3 are hung: bring")
 
 
 def test_a_leader_that_is_saturated_by_reads_is_not_healthy():
@@ -172,3 +172,14 @@ def test_a_healthy_line_mentions_a_proxy_between_the_members(tmp_path):
 
 def test_a_standby_reports_its_own_restart_during_the_check():
     assert "server 10.77.0.3 restarted" in line("standby-restarted")
+
+
+def test_a_former_leader_is_hung_although_its_proxy_completes_handshakes():
+    """The file system of 10.88.0.11 is frozen."""
+    assert "server 10.88.0.11 is hung" in line("frozen-disk.at-successor")
+
+
+def test_a_follower_whose_log_makes_it_the_only_voter_is_not_healthy():
+    """The first member restarted with an empty directory, so it has its old id and a new configuration."""
+    said = line("unmounted-directory")
+    assert said.startswith("unknown: server 10.88.0.11 follows the leader, server 10.88.0.12, but its own log makes it")
