@@ -30,7 +30,7 @@ def lossy_links(facts: ClusterFacts, evidence: Evidence) -> list[LinkFault]:
             if evidence.since_ns <= loss.place.time_ns <= evidence.end.time_ns:
                 by_link.setdefault((client, listener) if loss.by_client else (listener, client), []).append(loss)
     found = (_lossy(*link, run, evidence.end) for link, losses in by_link.items() for run in _runs(sorted(losses)))
-    return [fault for fault in found if fault is not None and not _is_overflow(fault, facts)]
+    return [fault for fault in found if fault and not (_is_overflow(fault, facts) or _is_overshoot(fault, evidence))]
 
 
 def _runs(losses: Sequence[Loss]) -> list[list[Loss]]:
@@ -71,6 +71,15 @@ def _is_overflow(loss: LinkFault, facts: ClusterFacts) -> bool:
         return rate > 1 / 2 and is_congested(facts, loss.sender, loss.receiver, loss.place)
     bulk = (backlog for backlog in facts.backlogs if backlog.evidence in ("saturated", "snapshots"))
     return any((backlog.leader, backlog.follower) == loss[:2] and backlog.place <= loss.place for backlog in bulk)
+
+
+def _is_overshoot(loss: LinkFault, evidence: Evidence) -> bool:
+    """Whether a bulk transfer lost segments only as it began, as slow start does, and then ran for longer without."""
+    first_ns, last_ns = loss.place.time_ns, loss.last.time_ns
+    latest = (held.saturation for route in evidence.routes(loss.receiver, loss.sender) for held in route.open)
+    runs = (run for current in latest if current for run in (current, current.finished))
+    begun = (run for run in runs if run and 0 <= first_ns - run.first.time_ns <= thresholds.TOGETHER_NS)
+    return any(min(run.last_ns, evidence.end.time_ns) - last_ns > last_ns - first_ns for run in begun)
 
 
 def is_lossy(losses: Iterable[LinkFault], names: set[ServerName], first: Place, last: Place) -> bool:
