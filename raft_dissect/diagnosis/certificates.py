@@ -57,7 +57,7 @@ def _finding(pairs: Sequence[HandshakeFailure], facts: ClusterFacts, evidence: E
     counts = Counter(name for pair in pairs for name in pair.ends)
     invalid = dict(filter(None, map(_invalid, handshakes)))
     suspect = next(iter(invalid)) if len(invalid) == 1 else outsider(pairs, facts, evidence)
-    names = sorted(counts, key=lambda name: (name != suspect, -counts[name], str(name)))
+    names = sorted(counts, key=lambda name: (name != suspect, -counts[name], name != facts.vantage, str(name)))
     is_star = counts[names[0]] == len(pairs)
     between = f"between {server(names[0])} and {servers(names[1:])}" if is_star else f"among {servers(names)}"
     seconds = seconds_between(handshakes[0].abort.place, handshakes[-1].abort.place)

@@ -116,7 +116,7 @@ def test_a_busy_follower_does_not_take_its_slow_disk_for_the_network():
     ("name", "clue"),
     [
         ("foreign-certificate.leader", "TLS handshakes from the unlisted host 10.77.0.2 keep failing"),
-        ("foreign-certificate.joining", "every TLS handshake between server 10.77.0.1 and server 10.77.0.2 fails"),
+        ("foreign-certificate.joining", "every TLS handshake between server 10.77.0.2 and server 10.77.0.1 fails"),
         ("flapping-link", "server 10.77.0.3 had no carrier"),
         ("slow-links.leader", "is high (median 50"),
     ],
