@@ -99,7 +99,7 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     if doubt is not None and not (doubt.kind == "behind" and doubt.server in proven):
         return write_doubt(facts, doubt, leader)
     for view in facts.hosts:
-        if (waiting := unaccepted(view)) is not None:
+        if (waiting := unaccepted(view) or _stuck_locally(view)) is not None:
             return waiting
         if view.server == follower and (mismatch := _other_id(view) or _own_cluster(view)) is not None:
             return mismatch
@@ -170,6 +170,17 @@ def unaccepted(view: HostView) -> Step | None:
     return Step(
         f"{server(view.server)} leaves {counted(process.unaccepted, 'connection')} to its UNIX sockets waiting",
         "check its log and its load, and list its local clients with `ss -xp`",
+    )
+
+
+def _stuck_locally(view: HostView) -> Step | None:
+    """Return the doubt about a server whose application cannot connect to it, which the peers do not notice."""
+    own, process = view.facts.own, view.facts.process
+    if view.server is None or own is None or process is None or {*own.hosts}.isdisjoint(process.unacknowledging):
+        return None
+    return Step(
+        f"a connection from {server(view.server)} to its own address keeps retransmitting",
+        "check the firewall rules for its loopback interface",
     )
 
 

@@ -108,16 +108,18 @@ def unusual_paths(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
     """Yield the host's settings that may explain why it cannot reach some peers. A working host may have them too."""
     if view.server is None:
         return
-    failing = {*facts.still_missing, *view.unrouted, *view.unacknowledging}
+    failing = {*view.unrouted, *view.unacknowledging}
+    failing |= {found.server for found in facts.absences if found.is_current and found.kind != "down"}
     failing |= {lost.receiver for lost in facts.unreached if lost.kind in _SILENT and lost.ended is None}
     failing |= {name for name, probe in view.probes if probe.outcome in ("timeout", "unreachable")}
-    suspects = {member.address: name for name, member in facts.listed if name in failing}
-    if diverted := [suspects[address] for address in view.facts.diverted if address in suspects]:
+    diverted = [name for name, member in facts.listed if member.address in view.facts.diverted]
+    if diverted and failing.issuperset(diverted):  # otherwise that interface does lead to the cluster
         yield Step(
             f"{server(view.server)} routes packets for {servers(diverted)} to an interface without its own address",
             "check `ip route` for an overlapping subnet, such as that of a container bridge or a VPN",
         )
-    if pinned := [suspects[address] for address in view.facts.static_neighbours if address in suspects]:
+    static = (name for name, member in facts.listed if member.address in view.facts.static_neighbours)
+    if pinned := [name for name in static if name in failing]:
         yield Step(
             f"{server(view.server)} has a static neighbour entry for {servers(pinned)}",
             "check that the MAC address in `ip neigh` is still correct",

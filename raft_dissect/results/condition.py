@@ -323,10 +323,8 @@ def _unsure(
     elif found.state == "unknown":
         if facts.hosts:
             known = known._replace(remarks=(*known.remarks, *_asides(facts, findings, has_fault=False)))
-        if note := next((finding for finding in findings if finding.kind == "translated_sources"), None):
-            return known._replace(reason=joined(", but ", (subject, note.summary)), next_step=note.action)
-        reason = _why_followers_are_unknown(facts, leader, found.members)
-        return known._replace(reason=reason, next_step=capture_at(facts, found))
+        step = _unseen_followers(facts, found, leader, findings)
+        return known._replace(reason=step.fault, next_step=step.action)
     is_promoting = bool(facts.hosts) and found.members.awaits_promotions
     if is_promoting and facts.write_doubt is None and found.state != "unknown":
         return _without_promotions(known, found.members)
@@ -345,6 +343,19 @@ def _unsure(
             reason += "; no write was seen"
         return known._replace(reason=reason, next_step=capture_at(facts, found))
     return None
+
+
+def _unseen_followers(facts: ClusterFacts, found: Health, leader: ServerName, findings: Sequence[Finding]) -> Step:
+    """Say why some voters are not seen to follow the leader, and where to look next."""
+    if note := next((finding for finding in findings if finding.kind == "translated_sources"), None):
+        return Step(joined(", but ", (f"{server(leader)} is leader", note.summary)), note.action)
+    name = facts.hosts[0].server if len(facts.hosts) == 1 else None
+    if name is None or name not in found.members.unseen or facts.last_seen(name):
+        return Step(_why_followers_are_unknown(facts, leader, found.members), capture_at(facts, found))
+    return Step(  # the leader would only refer back to this member
+        f"{server(name)} gets requests from the leader, {server(leader)}, but the capture shows no response",
+        f"check its log, and whether its firewall or a proxy intercepts its connections to {server(leader)}",
+    )
 
 
 def _with_recent_lag(facts: ClusterFacts, known: Condition, members: Quorum) -> Condition:

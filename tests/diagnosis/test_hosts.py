@@ -494,6 +494,16 @@ def test_an_unusual_path_is_mentioned_only_if_its_peer_cannot_be_reached(capture
     assert words not in line(2)
 
 
+def test_a_route_that_works_for_another_peer_is_not_mentioned(capture):
+    facts = host(1, probes={3: "timeout"}, diverted=(address(2), address(3)))
+    assert "overlapping" not in run("health", capture(facts, FOLLOWING)).out
+
+
+def test_a_leader_whose_application_cannot_connect_to_it_is_not_healthy(capture):
+    done = run("health", capture(host(1, process=RUNNING._replace(unacknowledging=("10.0.0.1",))), LEADING))
+    assert (done.code, "firewall rules for its loopback interface" in done.out) == (12, True)
+
+
 def test_a_leader_refers_to_the_voter_that_it_does_not_hear(capture):
     assert "; run `sudo raft-dissect health` on server node3; " in run("health", capture(host(1), FOLLOWING)).out
 

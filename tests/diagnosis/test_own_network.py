@@ -1,4 +1,4 @@
-"""Faults in the network settings of a host, as `health` at 10.88.0.12 recorded them. The other two members work."""
+"""Faults in the network settings of a host, as `health --write` recorded them in a cluster of three."""
 
 import pytest
 
@@ -29,3 +29,28 @@ def test_heavy_random_loss_is_no_mtu_problem():
     found = line("heavy-loss.at2")
     assert "check the firewall of its host" in found
     assert "MTU" not in found
+
+
+def test_a_host_that_answers_syns_is_not_blamed_for_their_repetition():
+    """The firewall of 10.88.0.13 drops all packets, including the SYN-ACKs of this host."""
+    found = line("peer-drops-responses")
+    assert "server 10.88.0.11 gets no response from servers 10.88.0.12 and 10.88.0.13" in found
+    assert "does not answer" not in found
+
+
+def test_refusals_by_the_own_firewall_do_not_make_the_peers_down():
+    """LXD's node1 rejects its outgoing packets with ICMP errors, which `connect` reports as refusals."""
+    assert line("outbound-icmp").startswith("unknown: server node1 cannot connect to servers node2 and node3; check")
+
+
+def test_a_follower_whose_responses_are_intercepted_does_not_refer_to_the_leader():
+    """A NAT rule sends its outgoing connections to a local HTTP server."""
+    found = line("transparent-proxy")
+    assert "whether its firewall or a proxy intercepts its connections to server 10.88.0.11" in found
+
+
+def test_refusals_to_a_second_address_are_the_peers_own():
+    """The leader sends from a second interface, and 10.88.0.13 was killed."""
+    found = line("second-interface")
+    assert "server 10.88.0.13 is down" in found
+    assert "firewall" not in found

@@ -82,10 +82,18 @@ def _rejected_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) -
         for name in dict.fromkeys(refusing)
         if name not in captured | rebound and not view.responds(name)
         if not any(host in here or is_loopback(host) for host in evidence.hosts(name))
+        if not _refuses_another_source(name, view.server, evidence)
     )
-    # The refusal of a silent peer may have arrived on another interface.
+    # The refusal of a peer without any captured packet may have arrived on another interface.
     is_rejected = any(name in names and probe.outcome == "rejected" for name, probe in view.probes)
-    return names if is_rejected or any(map(facts.last_seen, names)) else ()
+    is_captured = any(facts.last_seen(name) or evidence.packets(name).first_from(0) for name in names)
+    return names if is_rejected or is_captured else ()
+
+
+def _refuses_another_source(name: ServerName, own: ServerName, evidence: Evidence) -> bool:
+    """Whether the capture shows a peer's refusals after all. The inspected host may send from a second address."""
+    direct = evidence.routes(name, own)
+    return any(route.timelines("refused") for route in evidence.routes(name) if route not in direct)
 
 
 def _unanswering(evidence: Evidence, inspected: Inspected) -> Iterator[ServerName]:
@@ -134,7 +142,8 @@ def _attempts(
         lost for lost in current if lost.kind == "refused" and lost.last.time_ns >= view.place.time_ns - SECOND_NS
     )
     routed = {host: name for host, name in peers.items() if name not in view.unrouted}
-    tried = [(routed[sender], host, kind) for sender, host, kind in failures if sender in routed]
+    answered = _answered(here, port, observations)
+    tried = [(routed[sender], host, kind) for sender, host, kind in failures if sender in routed.keys() - answered]
     # A peer may connect from a second address. A firewall that once let a host in is not meant to exclude it.
     callers = {split(caller)[0] for caller in view.facts.process.callers} if view.facts.process else set()
     tried += [failure for failure in failures if failure[0] in callers - {*here, *peers} and failure[1] in here]
@@ -153,6 +162,17 @@ def _attempts(
         is_resetting=any(lost.sender in routed and split(lost.address)[0] in here for lost in resets),
         other_mac=_other_mac(here, observations),
     )
+
+
+def _answered(here: Collection[str], port: str, observations: Observations) -> set[str]:
+    """Return the hosts that repeat SYNs although this host answers them, so that it is not the one that drops them."""
+    return {
+        client
+        for client, address, route in observations.all_routes()
+        if split(address)[0] in here and split(address)[1] == port
+        if (half_open := [connection for connection in route.open if connection.is_half_open])
+        if not any(connection.sent.last_ns for connection in half_open)  # that needs the SYN-ACK to have arrived
+    }
 
 
 def _other_mac(here: Collection[str], observations: Observations) -> str | None:
