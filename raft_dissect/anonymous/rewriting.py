@@ -129,6 +129,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
             api_status=old.api_status,
             clock_offset=old.clock_offset,
             is_closed=old.is_closed,
+            failing_mtu=old.failing_mtu,
         )
 
     process = facts.process and ServerProcess(

@@ -152,6 +152,11 @@ KINDS: dict[str, Kind] = {
     "outbound_rejected": _direct(
         "the local host rejects its server's connections", "network", effects=_UNREACHABLE_EFFECTS
     ),
+    "mtu_black_hole": _direct(
+        "a probe's full-sized packets are lost, and its small ones arrive",
+        "network",
+        effects=("large_packets_lost", "lagging_follower", "slow_catch_up", *_BLOCKED_LINK_EFFECTS),
+    ),
     "not_replicating": _direct("a running stand-by exchanges no Raft messages with a leader", "network"),
     "misconfigured": _direct("a member has a wrong address or an unusable member file", "addresses"),
     "keeps_restarting": _direct("the local server restarts repeatedly", "logs", effects=("restart_loop",)),

@@ -18,7 +18,7 @@ from raft_dissect.cluster.state.hosts import (
     voters_of,
 )
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
-from raft_dissect.diagnosis.words import listed, quorum_impact, server, servers
+from raft_dissect.diagnosis.words import FULL_SIZED_PING, listed, quorum_impact, server, servers
 from raft_dissect.util.addresses import is_loopback, split
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import SECOND_NS, duration
@@ -49,6 +49,7 @@ def peer_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     """Yield what one host has found out about all members, its own included."""
     yield from _addresses(facts, view)
     yield from _failed_probes(facts, view)
+    yield from _black_holes(facts, view)
     yield from _unanswered_clients(facts, view)
     yield from _past_refusals(facts, view)
     yield from _silent_standbys(facts, view)
@@ -106,6 +107,24 @@ def _failed_probes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
         has_failed = probe.outcome != "responded" or name in view.closing
         if has_failed and not (is_known or (name in returned and is_sending(facts, name))):
             yield _failed_probe(facts, view, name, probe)
+
+
+def _black_holes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
+    """Yield the paths that drop full-sized segments. If they lead to no voter, they affect only those members."""
+    mtus = {name: probe.failing_mtu for name, probe in view.probes if probe.failing_mtu}
+    if not mtus:
+        return
+    peers, mtu = [*mtus], min(mtus.values())
+    text = Description(
+        f"full-sized packets from {_origin(view)} to {servers(peers)} are lost",
+        "small ones arrive, so heartbeats pass and entries do not",
+    )
+    advice = Advice(
+        f"check whether the path (VPN, VXLAN, bridge, jumbo frames) supports an MTU of {mtu}",
+        f"To find the size that passes, run {FULL_SIZED_PING}.",
+    )
+    is_affected = view.server is not None and not mtus.keys().isdisjoint(voters_of(facts))
+    yield _warning("mtu_black_hole", [*peers, *filter(None, [view.server] * is_affected)], text, advice)
 
 
 def _is_own_fault(facts: ClusterFacts, view: HostView) -> bool:
@@ -202,8 +221,10 @@ def _other_source(facts: ClusterFacts, name: ServerName) -> str | None:
 def _silent_standbys(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     """Yield the stand-bys that run, but exchange no Raft messages. Only the two ends of that link can see it.
 
-    Probes use small packets, so they also pass a path that loses the large ones with entries.
+    Probes send large packets in one direction only, so the path may still lose those with entries.
     """
+    if any(probe.failing_mtu for _, probe in view.probes):
+        return
     leader, end_ns = health(facts).leader, (facts.end or view.place).time_ns
     behind = {backlog.follower for backlog in facts.backlogs}
     for name, member in facts.listed:

@@ -18,6 +18,7 @@ from email.utils import parsedate_to_datetime
 from threading import Lock, Thread
 from typing import TYPE_CHECKING, TypeVar
 
+from raft_dissect.host.path_mtu import failing_mtu
 from raft_dissect.util.addresses import canonical, is_literal, is_place, split
 from raft_dissect.values.host import PROBE_MSS, Probe
 from raft_dissect.wire.icmp import IPV4_REJECTIONS, IPV6_REJECTIONS
@@ -167,6 +168,7 @@ def _probe(endpoint: str, seconds: float, issuers: list[bytes], api: Api | None)
     """
     host, port = split(endpoint)
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    deadline = time.monotonic() + seconds
     with suppress(OSError, ValueError, OverflowError), socket.socket(family) as connection:
         socket.inet_pton(family, host.partition("%")[0])  # otherwise `connect` would look up a malformed address
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, PROBE_MSS)
@@ -181,7 +183,10 @@ def _probe(endpoint: str, seconds: float, issuers: list[bytes], api: Api | None)
                 return Probe(endpoint, "no_port")
             outcome = "rejected" if _was_rejected(connection) else _ERRORS.get(error.errno)
             return outcome and Probe(endpoint, outcome)
-        return _handshake(connection, endpoint, issuers, api)
+        found = _handshake(connection, endpoint, issuers, api)
+        if found.outcome != "responded" or time.monotonic() > deadline:
+            return found
+        return found._replace(failing_mtu=failing_mtu(family, (host, int(port)), _context()))
     return None
 
 
@@ -201,11 +206,15 @@ def _was_rejected(connection: socket.socket) -> bool:
     return any(tuple(error[_TYPE_AND_CODE]) in _REJECTIONS[connection.family] for _, _, error in errors)
 
 
-def _handshake(connection: socket.socket, endpoint: str, issuers: list[bytes], api: Api | None) -> Probe:
-    # The certificate is only read: nothing is sent that would need a trusted peer.
+def _context() -> ssl.SSLContext:
+    """The certificate is only read: nothing is sent that would need a trusted peer."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    with context.wrap_socket(connection, do_handshake_on_connect=False) as secured:
+    return context
+
+
+def _handshake(connection: socket.socket, endpoint: str, issuers: list[bytes], api: Api | None) -> Probe:
+    with _context().wrap_socket(connection, do_handshake_on_connect=False) as secured:
         try:
             secured.do_handshake()
         except TimeoutError:

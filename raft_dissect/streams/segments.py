@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, below_network, network_layer
 from raft_dissect.streams.tunnels import inside
 from raft_dissect.values import Endpoint
-from raft_dissect.values.host import PROBE_MSS
+from raft_dissect.values.host import PROBE_MSS, PROBE_WINDOW
 
 if TYPE_CHECKING:
     from raft_dissect.streams.link import Network
@@ -38,11 +38,13 @@ _STAMPED_WORDS = 8
 _STAMP_OPTION = b"\x01\x01\x08\x0a"
 """Two bytes of padding, and the option's kind and length (RFC 7323, appendix A)."""
 _PROBE_OPTION = b"\x02\x04" + PROBE_MSS.to_bytes(2, "big")
+_PROBE_WINDOW = PROBE_WINDOW.to_bytes(2, "big")
 
 
 def opens_probe(header: bytes) -> bool:
     """Whether a TCP header is that of a probe's SYN. Linux puts the maximum segment size first among the options."""
-    return header[20:24] == _PROBE_OPTION and header[12] >> 4 > 5 and header[13] & (SYN | ACK) == SYN
+    is_marked = header[20:24] == _PROBE_OPTION or header[14:16] == _PROBE_WINDOW
+    return is_marked and header[12] >> 4 > 5 and header[13] & (SYN | ACK) == SYN
 
 
 class Segment:

@@ -17,6 +17,8 @@ PROBE_MSS = 613
 
 It is small, so that a path that loses large packets does not make a peer look hung.
 """
+PROBE_WINDOW = 1189
+"""The receive window in the SYN of a probe that tests the path MTU, and therefore has the usual segment size."""
 RECENT_SECONDS = 30
 SATURATED_PERCENT = 80
 SLOW_WRITE_MS = 500
@@ -59,6 +61,8 @@ class Probe(NamedTuple):
     """The least number of seconds by which the HTTP server's date was ahead of this host's clock, or behind it."""
     is_closed: bool = False
     """Whether the connection was closed without any data, as by a proxy without a backend, or a server without TLS."""
+    failing_mtu: int | None = None
+    """The MTU of this host's route in bytes, if a second connection showed that the path drops full-sized segments."""
 
     @property
     def is_api_unavailable(self) -> bool:

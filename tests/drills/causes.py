@@ -77,6 +77,7 @@ FROM_HOSTS = {
     "address_missing": {"address-changed", "virtual-address"},
     "no_route": {"unplug", "blackhole", "stale-clients"},
     "inbound_failed": {"drop", "reject", "partition", "listener-closed"},
+    "mtu_black_hole": {"mtu"},
     "out_of_files": {"out-of-files"},
     "storage_unwritable": {"disk-full", "disk-read-only", "leader-disk-full"},
     "not_a_member": {"reinstalled", "removed"},

@@ -8,14 +8,17 @@ import threading
 from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
+from scapy.layers.inet import TCP
+from scapy.utils import rdpcap
 
 from raft_dissect.host import probes
 from raft_dissect.host.probes import Api, probe
+from raft_dissect.streams.segments import opens_probe
 from raft_dissect.values import Member
 from raft_dissect.values.host import PROBE_MSS, Probe
 from tests.drills.situations.certificates import self_signed
 from tests.support.paths import CERTIFICATE
-from tests.support.rig.network import Network
+from tests.support.rig.network import EDGE, Network
 from tests.support.skips import needs_clusters
 
 PATIENT = 30
@@ -144,6 +147,61 @@ with socket.create_server(("127.0.0.1", 9000)):
         network.add(1)
         network.firewall(1, "-p", "tcp", "--tcp-flags", "PSH", "PSH", "-j", "DROP")
         assert subprocess.check_output([*network.command(1), sys.executable, "-c", script], text=True) == "timeout\n"
+
+
+_PROBE_ACROSS = """
+import sys
+from raft_dissect.host.probes import probe
+from raft_dissect.values import Member
+
+print(probe([Member(sys.argv[1], "voter")], 30)[0].failing_mtu)
+"""
+_TOO_LARGE = "-m", "length", "--length", "1401:65535"
+
+
+def failing_mtu(network, path):
+    """Probe a listener on host 2 that closes each connection after its first bytes, and capture at host 1."""
+
+    def serve():
+        with suppress(OSError):
+            while True:
+                with listener.accept()[0] as connection, suppress(OSError):
+                    connection.recv(1)
+
+    with network.socket(2, socket.AF_INET if network.version == 4 else socket.AF_INET6) as listener:
+        listener.bind((network.ip(2), 9000))
+        listener.listen()
+        threading.Thread(target=serve, daemon=True).start()
+        subprocess.run([*network.command(1), "ip", "link", "set", EDGE, "gso_max_segs", "1"], check=True)
+        with network.capture(path, EDGE, 1):
+            command = *network.command(1), sys.executable, "-c", _PROBE_ACROSS, network.endpoint(2, 9000)
+            found = subprocess.check_output(command, text=True).strip()
+        listener.shutdown(socket.SHUT_RDWR)
+    return found
+
+
+@needs_clusters()
+@pytest.mark.parametrize("addressing", ["ipv4", "ipv6"])
+def test_a_path_that_drops_large_packets_is_found_and_both_connections_are_marked(addressing, tmp_path):
+    with Network(addressing=addressing) as network:
+        network.add(1)
+        network.add(2)
+        assert failing_mtu(network, tmp_path / "good.pcap") == "None"
+        network.firewall(2, *_TOO_LARGE, "-j", "DROP")
+        assert failing_mtu(network, tmp_path / "bad.pcap") == "1500"
+    syns = [packet[TCP] for packet in rdpcap(str(tmp_path / "bad.pcap")) if TCP in packet and packet[TCP].flags == "S"]
+    assert [opens_probe(bytes(syn)) for syn in syns] == [True, True]
+
+
+@needs_clusters()
+def test_mss_clamping_repairs_a_path_that_drops_large_packets(tmp_path):
+    with Network() as network:
+        network.add(1)
+        network.add(2)
+        network.firewall(2, *_TOO_LARGE, "-j", "DROP")
+        route = "ip", "route", "add", network.ip(1), "dev", EDGE, "advmss", "1360"
+        subprocess.run([*network.command(2), *route], check=True)
+        assert failing_mtu(network, tmp_path / "clamped.pcap") == "None"
 
 
 def test_a_server_that_has_begun_to_respond_is_not_stalled():
