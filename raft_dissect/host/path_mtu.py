@@ -6,6 +6,7 @@ segment size as it does for Raft, so MSS clamping and path MTU discovery take ef
 
 from __future__ import annotations
 
+import select
 import socket
 import ssl
 import struct
@@ -22,29 +23,38 @@ _MTUS = range(1280, 16_000)
 """A smaller one would change the window that marks the SYN. A larger one is that of loopback."""
 _MTU_OPTIONS = {socket.AF_INET: (socket.IPPROTO_IP, 14), socket.AF_INET6: (socket.IPPROTO_IPV6, 24)}
 """The socket options IP_MTU and IPV6_MTU."""
-_TCP_INFO = struct.Struct("=28xI68xI16xQ")
-"""`struct tcp_info`: selectively acknowledged segments, retransmissions, and acknowledged bytes."""
+_TCP_INFO = struct.Struct("=24xII36xI28xI16xQ")
+"""`struct tcp_info`: segments in flight, those with a SACK, round-trip time, retransmissions, bytes acknowledged."""
+_IDLE_LINK_MICROSECONDS = 20_000
+"""A full queue on this host would refuse large packets too, but would also have delayed the SYN."""
 _RESET_ON_CLOSE = struct.pack("=ii", 1, 0)
 _PADDING = "x" * 99
 """An application protocol that no server selects. Each entry takes a further byte for its length."""
 
 
-def failing_mtu(family: socket.AddressFamily, address: tuple[str, int], context: ssl.SSLContext) -> int | None:
+def failing_mtu(
+    family: socket.AddressFamily, address: tuple[str, int], context: ssl.SSLContext, *, completes: bool
+) -> int | None:
     """Return the route's MTU in bytes if the path drops full-sized segments; None if it does not, or if unknown.
 
-    This changes the ALPN protocols of `context`.
+    This changes the ALPN protocols of `context`. `completes` is whether to finish the handshake. LXD logs an unfinished
+    one. go-dqlite ends a finished one with an alert, which releases that lack this probe take for a bad certificate.
     """
     with suppress(OSError, struct.error), socket.socket(family) as connection:
         if (mtu := _route_mtu(family, address)) not in _MTUS:
             return None
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_WINDOW_CLAMP, PROBE_WINDOW)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection.settimeout(_CONNECT_SECONDS)
         connection.connect(address)
         segment = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG)
         context.set_alpn_protocols(["http/1.1", *[_PADDING] * (segment // (len(_PADDING) + 1))])
-        connection.settimeout(_SECONDS)
         with context.wrap_socket(connection, do_handshake_on_connect=False) as secured:
-            return mtu if _is_stuck(secured) else None
+            if not _gets_response(secured):
+                return mtu if _is_stuck(secured) else None
+            if completes:
+                secured.settimeout(_SECONDS)
+                secured.do_handshake()
     return None
 
 
@@ -55,13 +65,28 @@ def _route_mtu(family: socket.AddressFamily, address: tuple[str, int]) -> int:
         return datagrams.getsockopt(*_MTU_OPTIONS[family])
 
 
-def _is_stuck(connection: ssl.SSLSocket) -> bool:
-    """Whether the peer has acknowledged the short segment, but no copy of the full-sized one before it."""
-    with suppress(TimeoutError):
+def _gets_response(connection: ssl.SSLSocket) -> bool:
+    """Send the ClientHello, and wait for the response without reading it."""
+    connection.setblocking(False)
+    # The handshake would continue at once if the response were already there.
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+    with suppress(ssl.SSLWantReadError):
         connection.do_handshake()
-        return False
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
+    waiting = select.poll()
+    waiting.register(connection, select.POLLIN)
+    return bool(waiting.poll(1000 * _SECONDS))
+
+
+def _is_stuck(connection: ssl.SSLSocket) -> bool:
+    """Whether the peer has acknowledged the short segment, but no copy of the full-sized one before it.
+
+    If the first hop is a virtual link, such as a container's, it refuses the segment, which TCP then holds as unsent.
+    """
     # Otherwise the kernel would keep retransmitting for minutes, and later captures would take that for Raft's.
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
     info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
-    selective, retransmissions, acknowledged = _TCP_INFO.unpack(info)
-    return bool(selective and retransmissions >= _RETRANSMISSIONS and acknowledged <= 1)  # the SYN may count as one
+    in_flight, selective, round_trip, retransmissions, acknowledged = _TCP_INFO.unpack(info)
+    is_lost = selective > 0 and retransmissions >= _RETRANSMISSIONS
+    is_refused = not in_flight and round_trip < _IDLE_LINK_MICROSECONDS
+    return bool(acknowledged <= 1 and (is_lost or is_refused))  # the SYN may count as one

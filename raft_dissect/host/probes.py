@@ -186,7 +186,8 @@ def _probe(endpoint: str, seconds: float, issuers: list[bytes], api: Api | None)
         found = _handshake(connection, endpoint, issuers, api)
         if found.outcome != "responded" or time.monotonic() > deadline:
             return found
-        return found._replace(failing_mtu=failing_mtu(family, (host, int(port)), _context()))
+        mtu = failing_mtu(family, (host, int(port)), _context(), completes=api is not None)
+        return found._replace(failing_mtu=mtu)
     return None
 
 

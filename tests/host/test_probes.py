@@ -194,6 +194,15 @@ def test_a_path_that_drops_large_packets_is_found_and_both_connections_are_marke
 
 
 @needs_clusters()
+def test_a_virtual_link_whose_other_end_has_a_smaller_mtu_is_found(tmp_path):
+    with Network() as network:
+        network.add(1)
+        network.add(2)
+        subprocess.run([*network.command(0), "ip", "link", "set", network.port(1), "mtu", "1400"], check=True)
+        assert failing_mtu(network, tmp_path / "veth.pcap") == "1500"
+
+
+@needs_clusters()
 def test_mss_clamping_repairs_a_path_that_drops_large_packets(tmp_path):
     with Network() as network:
         network.add(1)
