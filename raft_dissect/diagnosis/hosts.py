@@ -108,6 +108,10 @@ def _network(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
     if peers := view.attempts.rejected_locally:
         text = Description(f"cannot connect to {servers(peers)}", "the attempts are refused before they leave its host")
         yield _finding("outbound_rejected", name, text, Advice("check the outbound rules of its own firewall"))
+    elif peers := view.attempts.ignored:
+        text = Description(f"cannot connect to {servers(peers)}", "its host receives the responses, and drops them")
+        advice = Advice("check that its own firewall admits the responses to its connections")
+        yield _finding("outbound_rejected", name, text, advice)
     if view.without_port:
         peers = tuple(peer for peer in view.without_port if peer != name)
         text = Description(f"has no free ephemeral port to connect to {servers(peers) if peers else 'itself'}")

@@ -54,3 +54,18 @@ def test_refusals_to_a_second_address_are_the_peers_own():
     found = line("second-interface")
     assert "server 10.88.0.13 is down" in found
     assert "firewall" not in found
+
+
+def test_a_firewall_that_drops_the_responses_is_not_taken_for_that_of_the_peers():
+    """The firewall of 10.77.0.2 admits only packets to the cluster's port."""
+    found = line("stateless-firewall.at2")
+    assert "check that its own firewall admits the responses to its connections" in found
+    assert "cannot be reached" not in found
+
+
+def test_syns_that_are_answered_but_repeated_show_a_fault_of_the_opposite_direction():
+    """The switch drops all packets from the leader, 10.77.0.3, to the spare 10.77.0.4."""
+    found = line("one-way-to-spare")
+    assert found.startswith("healthy: ")
+    assert "server 10.77.0.4 is cut off" in found
+    assert "server 10.77.0.3 cannot be reached" not in found

@@ -37,6 +37,8 @@ class Attempts(NamedTuple):
     """The members whose handshakes with the server fail in that way, in either direction."""
     rejected_locally: tuple[ServerName, ...] = ()
     """The peers to which the server's connections are refused, although no packet of them leaves its host."""
+    ignored: tuple[ServerName, ...] = ()
+    """The peers whose SYN-ACKs arrive at the server's host, which nevertheless keeps repeating its SYNs."""
     is_resetting: bool = False
     """Whether its host was still refusing one of `failing` when it was inspected. A listener itself never does."""
     other_mac: str | None = None

@@ -62,6 +62,11 @@ class Reachability:
                 kept[kept.index(old)] = old._replace(ended=last, back=back or last)
         elif kind == "unheard":
             self._loses_all(stream.destination.host, stream.source.host)
+        elif kind == "asking" and stream.opening is not None and stream.opening.answered < last:
+            # The SYNs do arrive. It is the opposite direction that loses the SYN-ACKs.
+            source, first = stream.source.host, stream.opening.answered
+            lost = Unreached("", "", "unacknowledged", source, times, first, last, None, True, None, 0, None, None)
+            self._add((stream.destination.host, source, None), lost)
         elif kind in ("refused", "unanswered", "asking", "unacknowledged", "untaken"):
             failure_kind: UnreachedKind = "unanswered" if kind == "asking" else kind
             before, was_seen_ns = self._previous_attempt(key, place, last_seen_ns)
@@ -174,7 +179,7 @@ class Reachability:
             failure._replace(sender=sender, receiver=host)
             for (source, host, port), kept in self._found.items()
             if port is None
-            for failure in kept[-1:]
+            for failure in [failure for failure in kept if failure.kind != "unacknowledged"][-1:]
             if failure.times >= _PERSISTENT and (sender := server_at(source, None)) and server_at(host, None) is None
         )
 

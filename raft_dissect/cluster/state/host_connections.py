@@ -31,11 +31,13 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     """Add what the captured connections show. The capture must be from this host alone."""
     observations, end_ns = inspected.observations, evidence.end.time_ns
     attempts = _attempts(view, facts.listed, observations, inspected.unreached, end_ns)
-    rejected = _rejected_locally(view, facts, evidence)
+    attempts = attempts._replace(rejected_locally=_rejected_locally(view, facts, evidence))
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
+    # A host that drops responses would also drop those to its probes.
+    tested = ((name, probe) for name, probe in view.probes if not (attempts.ignored and probe.outcome == "timeout"))
     return view._replace(
-        probes=tuple((name, probe) for name, probe in view.probes if name not in rejected),
-        attempts=attempts._replace(rejected_locally=rejected),
+        probes=tuple((name, probe) for name, probe in tested if name not in attempts.rejected_locally),
+        attempts=attempts,
         transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name in _unanswering(evidence, inspected) if name != view.server),
         statement_waits=_statement_waits(view, facts, evidence, observations),
@@ -142,7 +144,10 @@ def _attempts(
         lost for lost in current if lost.kind == "refused" and lost.last.time_ns >= view.place.time_ns - SECOND_NS
     )
     routed = {host: name for host, name in peers.items() if name not in view.unrouted}
-    answered = _answered(here, port, observations)
+    unheard = _unheard(port, observations)
+    answered = {client for client, listener in unheard if listener in here}
+    other_mac = _other_mac(here, observations)
+    ignored = (peers[to] for (client, to), count in unheard.items() if client in here and to in peers and count > 1)
     tried = [(routed[sender], host, kind) for sender, host, kind in failures if sender in routed.keys() - answered]
     # A peer may connect from a second address. A firewall that once let a host in is not meant to exclude it.
     callers = {split(caller)[0] for caller in view.facts.process.callers} if view.facts.process else set()
@@ -160,18 +165,21 @@ def _attempts(
         untrusted_outsider=min(untrusted - {*here, *peers}, default=None),
         untrusted_peers=tuple(dict.fromkeys(name for host, name in peers.items() if host in either_way - here)),
         is_resetting=any(lost.sender in routed and split(lost.address)[0] in here for lost in resets),
-        other_mac=_other_mac(here, observations),
+        ignored=() if other_mac else tuple(dict.fromkeys(ignored)),
+        other_mac=other_mac,
     )
 
 
-def _answered(here: Collection[str], port: str, observations: Observations) -> set[str]:
-    """Return the hosts that repeat SYNs although this host answers them, so that it is not the one that drops them."""
+def _unheard(port: str, observations: Observations) -> dict[tuple[str, str], int]:
+    """Count the connections whose SYN is repeated although it was answered, by connecting and listening host.
+
+    A route counts only if none of its SYN-ACKs is known to have arrived, as the client's data would show.
+    """
     return {
-        client
+        (client, split(address)[0]): count
         for client, address, route in observations.all_routes()
-        if split(address)[0] in here and split(address)[1] == port
-        if (half_open := [connection for connection in route.open if connection.is_half_open])
-        if not any(connection.sent.last_ns for connection in half_open)  # that needs the SYN-ACK to have arrived
+        if split(address)[1] == port and (count := sum(connection.is_half_open for connection in route.open))
+        if not any(held.sent.last_ns for held in route.open if held.accepted and not held.is_synthesized)
     }
 
 
