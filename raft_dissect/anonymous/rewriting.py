@@ -187,6 +187,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         address_instead=facts.address_instead and pseudonym(facts.address_instead),
         diverted=tuple(map(pseudonym, facts.diverted)),
         static_neighbours=tuple(map(pseudonym, facts.static_neighbours)),
+        sharing_mac=tuple(map(pseudonym, facts.sharing_mac)),
     )
 
 

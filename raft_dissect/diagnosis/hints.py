@@ -112,6 +112,7 @@ def unusual_paths(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
     failing |= {found.server for found in facts.absences if found.is_current and found.kind != "down"}
     failing |= {lost.receiver for lost in facts.unreached if lost.kind in _SILENT and lost.ended is None}
     failing |= {name for name, probe in view.probes if probe.outcome in ("timeout", "unreachable")}
+    failing |= {name for fault in facts.link_faults if fault.ended is None for name in fault[:2]}
     diverted = [name for name, member in facts.listed if member.address in view.facts.diverted]
     if diverted and failing.issuperset(diverted):  # otherwise that interface does lead to the cluster
         yield Step(
@@ -134,6 +135,10 @@ def _aborted_handshakes(view: HostView, name: ServerName, named: Collection[Serv
             f"TLS handshakes between {server(name)} and {servers(peers)} keep failing",
             "compare their cluster certificates and their clocks",
         )
+    twins = [name for name, member in facts.listed if member.address in view.facts.sharing_mac]
+    if not failing.isdisjoint(twins):  # proxy ARP and ipvlan share one on purpose
+        names = twins if twins[1:] else [view.server, *twins]
+        yield Step(f"{servers(names)} have the same MAC address", "check `ip link` there, if a host was cloned")
 
 
 def _failing_joins(view: HostView) -> Iterator[Step]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -11,7 +12,7 @@ from raft_dissect.util.addresses import canonical
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from raft_dissect.capture.interfaces.netlink import RouteSocket
+    from raft_dissect.capture.interfaces.netlink import Neighbour, RouteSocket
     from raft_dissect.values.host import HostFacts
 
 _LOWER_UP = 0x10000
@@ -23,13 +24,13 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
     """Add the members whose paths are missing or unusual. Without `own_hosts`, the server may use another table."""
     if not own_hosts:
         return facts
-    dead: set[int] = set()
-    static: set[str] = set()
+    links, neighbours = [], []
     with suppress(OSError):
-        dead = {link.ifindex for link in routes.links() if not link.flags & _LOWER_UP}
-        static = {*map(canonical, routes.static_neighbours())}
+        links, neighbours = routes.links(), routes.neighbours()
+    dead = {link.ifindex for link in links if not link.flags & _LOWER_UP}
     own_devices = {*map(routes.device_of, own_hosts)}
-    unrouted, diverted, pinned = {}, [], []
+    facts = _with_neighbours(facts, neighbours, [link.mac for link in links if link.ifindex in own_devices])
+    unrouted, diverted = {}, []
     for member in facts.members:
         hosts = [canonical(host) for host in ip_addresses(member) if "%" not in host]
         found = [route for host in hosts for source in (None, *own_hosts) if (route := routes.route(host, source))]
@@ -37,12 +38,21 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
             unrouted[member.address] = bool(found)
         if found and not any(route.is_local or route.has_gateway or route.ifindex in own_devices for route in found):
             diverted.append(member.address)
-        if static.intersection(hosts):
-            pinned.append(member.address)
     return facts._replace(
         is_loopback_down=_LOOPBACK_INDEX in dead,
         unrouted=tuple(unrouted),
         lacks_carrier=bool(unrouted) and all(unrouted.values()),
         diverted=tuple(diverted),
-        static_neighbours=tuple(pinned),
+    )
+
+
+def _with_neighbours(facts: HostFacts, neighbours: Sequence[Neighbour], own_macs: Sequence[bytes]) -> HostFacts:
+    """Add the members with a static entry, and those whose MAC address this host or another member's has too."""
+    entries = {canonical(entry.host): entry for entry in neighbours if any(entry.mac)}
+    hosts = ((member.address, canonical(host)) for member in facts.members for host in ip_addresses(member)[:1])
+    known = {address: entries[host] for address, host in hosts if host in entries}
+    macs = Counter([*own_macs, *(entry.mac for entry in {*known.values()})])
+    return facts._replace(
+        static_neighbours=tuple(address for address, entry in known.items() if entry.is_static),
+        sharing_mac=tuple(address for address, entry in known.items() if macs[entry.mac] > 1),
     )

@@ -146,10 +146,13 @@ def condition(
 def _with_suspects(facts: ClusterFacts, found: Condition) -> Condition:
     """Add the load and the unusual routes of the inspected hosts, if there is trouble that they may explain."""
     is_troubled = found.state == "degraded" or found.leader is None or found.has_doubts or facts.still_missing
-    suspects = [step.text for view in facts.hosts for step in (*unusual_paths(facts, view), *burdens(view))]
-    if not suspects or not is_troubled or found.state == "healthy":
+    if not is_troubled or found.state == "healthy":
         return found
-    return found._replace(next_step=joined("; ", (found.next_step, *suspects)))
+    paths = [step.text for view in facts.hosts for step in unusual_paths(facts, view)]
+    if found.state == "unknown":  # its line begins with the remarks, and a wrong route makes the peers look faulty
+        found, paths = found._replace(remarks=(*paths, *found.remarks)), []
+    suspects = [*paths, *(step.text for view in facts.hosts for step in burdens(view))]
+    return found._replace(next_step=joined("; ", (found.next_step, *suspects))) if suspects else found
 
 
 def rendered(found: Condition) -> Condition:

@@ -230,6 +230,8 @@ class HostFacts(NamedTuple):
     """The addresses of the members that the host takes for neighbours on a link that lacks the address of `own`."""
     static_neighbours: tuple[str, ...] = ()
     """The addresses of the members for which the host has a permanent ARP or IPv6 neighbour entry."""
+    sharing_mac: tuple[str, ...] = ()
+    """The addresses of the members that resolve to the same MAC address as another member, or to this host's own."""
 
     def lasting(self) -> HostFacts:
         """Return only the member list, which a long recording repeats in each file."""

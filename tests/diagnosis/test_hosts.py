@@ -485,7 +485,10 @@ def test_a_host_without_a_carrier_blames_no_peer(capture):
     assert "quorum" not in done.out
 
 
-@pytest.mark.parametrize(("field", "words"), [("diverted", "overlapping subnet"), ("static_neighbours", "`ip neigh`")])
+@pytest.mark.parametrize(
+    ("field", "words"),
+    [("diverted", "overlapping subnet"), ("static_neighbours", "`ip neigh`"), ("sharing_mac", "same MAC address")],
+)
 def test_an_unusual_path_is_mentioned_only_if_its_peer_cannot_be_reached(capture, field, words):
     def line(peer):
         return run("health", capture(host(1, probes={3: "timeout"}, **{field: (address(peer),)}), FOLLOWING)).out

@@ -23,7 +23,7 @@ def numbers(addresses):
     return [sys.argv.index(address) for address in addresses]
 """
 _INSPECT = f"{_FACTS}print(numbers(facts.unrouted), facts.lacks_carrier)"
-_UNUSUAL = f"{_FACTS}print(numbers(facts.diverted), numbers(facts.static_neighbours))"
+_UNUSUAL = f"{_FACTS}print(numbers(facts.diverted), numbers(facts.static_neighbours), numbers(facts.sharing_mac))"
 _SWAPPED = f"{_FACTS}print(facts.address_instead)"
 
 
@@ -54,7 +54,7 @@ def test_a_blackhole_route_and_a_pulled_cable_are_told_apart(addressing, form):
 
 
 @pytest.mark.parametrize(("addressing", "form"), [("ipv4", "{}:9000"), ("ipv6", "[{}]:9000")])
-def test_a_route_into_a_bridge_and_a_static_neighbour_are_noticed(addressing, form):
+def test_a_route_into_a_bridge_a_static_neighbour_and_a_shared_mac_address_are_noticed(addressing, form):
     with Network(addressing=addressing) as network:
         network.add(1)
 
@@ -62,8 +62,12 @@ def test_a_route_into_a_bridge_and_a_static_neighbour_are_noticed(addressing, fo
             return subprocess.check_output([*network.command(1), *command], text=True).strip()
 
         inspect = sys.executable, "-c", _UNUSUAL, *(form.format(network.ip(host)) for host in (1, 2, 3))
-        assert run(*inspect) == "[] []"
+        assert run(*inspect) == "[] [] []"
         run("ip", "link", "add", "docker0", "up", "type", "bridge")
         run("ip", "route", "add", network.ip(2), "dev", "docker0")
         run("ip", "neigh", "add", network.ip(3), "lladdr", "02:00:00:00:00:99", "dev", "eth0")
-        assert run(*inspect) == "[2] [3]"
+        assert run(*inspect) == "[2] [3] []"
+        run("ip", "neigh", "add", network.ip(2), "lladdr", "02:00:00:00:00:99", "dev", "eth0", "nud", "stale")
+        assert run(*inspect) == "[2] [3] [2, 3]"
+        run("ip", "neigh", "replace", network.ip(2), "lladdr", network.mac(1), "dev", "eth0", "nud", "stale")
+        assert run(*inspect) == "[2] [3] [2]"

@@ -28,7 +28,7 @@ _REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
 _INTERRUPTED = 0x10
 """NLM_F_DUMP_INTR: the table changed during the dump, which may therefore be incomplete."""
 _DUMP_ATTEMPTS = 10
-_LINK_NAME = 3
+_LINK_MAC, _LINK_NAME, _NEIGHBOUR_MAC = 1, 3, 2
 _DESTINATION, _SOURCE, _OUTPUT_INTERFACE, _GATEWAY, _VIA = 1, 2, 4, 5, 18
 _LOCAL = 2
 _TABLE_ENTRY = 0x2000
@@ -46,6 +46,17 @@ class Link(NamedTuple):
     """IFF_ bits."""
     hardware: int
     """An ARPHRD_ number."""
+    mac: bytes = b""
+
+
+class Neighbour(NamedTuple):
+    """A host on a local link."""
+
+    host: str
+    mac: bytes
+    """Empty while it is unresolved."""
+    is_static: bool
+    """Whether the MAC address is configured, so that it is never resolved."""
 
 
 class Route(NamedTuple):
@@ -104,7 +115,7 @@ class RouteSocket(NetlinkSocket):
         for _, body in responses:
             hardware, ifindex, flags = _LINK.unpack_from(body)
             name = attribute(body, _LINK.size, _LINK_NAME).rstrip(b"\0")
-            links.append(Link(os.fsdecode(name), ifindex, flags, hardware))
+            links.append(Link(os.fsdecode(name), ifindex, flags, hardware, attribute(body, _LINK.size, _LINK_MAC)))
         return sorted(links, key=lambda link: link.ifindex)
 
     def route(self, destination: str, source: str | None = None) -> Route | None:
@@ -116,14 +127,18 @@ class RouteSocket(NetlinkSocket):
         entry = self._route(address, None, _TABLE_ENTRY)
         return entry.ifindex if entry and entry.is_local else None
 
-    def static_neighbours(self) -> set[str]:
-        """The IP addresses whose MAC addresses are configured, so that they are never resolved; raises OSError."""
-        return {
-            socket.inet_ntop(family, attribute(body, _NEIGHBOUR.size, _DESTINATION))
+    def neighbours(self) -> list[Neighbour]:
+        """The entries of the ARP and IPv6 neighbour tables; raises OSError."""
+        return [
+            Neighbour(
+                socket.inet_ntop(family, attribute(body, _NEIGHBOUR.size, _DESTINATION)),
+                attribute(body, _NEIGHBOUR.size, _NEIGHBOUR_MAC),
+                bool(state & _PERMANENT),
+            )
             for _, body in self._request(_GET_NEIGHBOUR, _DUMP, bytes(_NEIGHBOUR.size))
             for family, state in [_NEIGHBOUR.unpack_from(body)]
-            if state & _PERMANENT and family in (socket.AF_INET, socket.AF_INET6)
-        }
+            if family in (socket.AF_INET, socket.AF_INET6)
+        ]
 
     def _route(self, destination: str, source: str | None, flags: int) -> Route | None:
         family = socket.AF_INET6 if ":" in destination else socket.AF_INET
