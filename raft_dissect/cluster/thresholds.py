@@ -47,6 +47,8 @@ LAST_WRITE_NS = 60 * SECOND_NS
 RECENT_NS = 15 * SECOND_NS
 """Each poll re-evaluates the evidence from this long before the previous poll onwards."""
 
+QUEUED_SECONDS = 0.3
+"""A round-trip time that needs a queue or a great distance, because Linux delays an ACK for at most 200 ms."""
 MIN_REFUSALS = 3
 """Minimum number of refused connections. Fewer are normal while a cluster's servers start one after another."""
 MIN_LOSSES = 5

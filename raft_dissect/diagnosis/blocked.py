@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.cluster.thresholds import LARGE_SEGMENT
+from raft_dissect.cluster.thresholds import IN_FLIGHT_NS, LARGE_SEGMENT
 from raft_dissect.diagnosis.addresses import with_lost_leader
 from raft_dissect.diagnosis.findings import MAX_EVIDENCE, Advice, Description, Effect, Finding, last_end
 from raft_dissect.diagnosis.words import (
@@ -257,19 +257,23 @@ _DESCRIBED = {"rejected": _rejected, "filtered": _filtered, "mtu": _mtu, "blocke
 
 
 def packets_too_big(facts: ClusterFacts) -> Iterator[Finding]:
-    """Yield the paths for which a router keeps reporting that packets are too large."""
+    """Yield the paths for which a router keeps reporting that packets are too large.
+
+    Working path MTU discovery draws an error for each packet of one burst.
+    """
     for error in facts.unreached:
-        if error.kind == "too_big" and error.times > 1:
+        if error.kind == "too_big" and error.last.time_ns - error.place.time_ns >= IN_FLIGHT_NS:
             router = f"router {error.by}" if error.by else "a router"
+            limit = error.mtu or "that of the path"
             yield Finding.of(
                 severity="warning",
                 kind="large_packets_lost",
                 description=Description(
                     f"{router} reported {error.times} times that packets from {server(error.sender)} "
                     f"to {server(error.receiver)} are too large",
-                    f"the path MTU is {error.mtu} bytes",
+                    f"the path MTU is {error.mtu} bytes" if error.mtu else "",
                 ),
-                advice=Advice("set the MTU of both hosts to that, or allow ICMP so that path MTU discovery works"),
+                advice=Advice(f"set the MTU of both hosts to {limit}, or allow ICMP for path MTU discovery"),
                 servers=(error.receiver, error.sender),
                 evidence=(error.place, error.last),
                 ended=error.last,

@@ -85,6 +85,17 @@ def _is_lossy(history: PeerHistory) -> bool:
     return max(MIN_LOSSES, MIN_LOSS_RATE * history.segments) <= history.retransmissions < history.segments
 
 
+def slow_peers(view: HostView) -> Iterator[Step]:
+    """Yield a hint if the kernel measures high round-trip times. Such a path gives a short capture too few samples."""
+    if view.server is not None and view.slow_peers:
+        peers, seconds = zip(*view.slow_peers, strict=True)
+        whose = f"{server(view.server)} first" if peers[1:] else "both hosts"
+        yield Step(
+            f"TCP round-trip time from {server(view.server)} to {servers(peers)} is {duration(min(seconds))}",
+            f"check the distance, and whether a link is saturated, at {whose}",
+        )
+
+
 def short_uptimes(facts: ClusterFacts) -> Iterator[str]:
     """Yield the inspected servers that started recently. Nothing else shows the slow restart loop of a sole voter."""
     for view in facts.hosts:
@@ -125,6 +136,10 @@ def unusual_paths(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
             f"{server(view.server)} has a static neighbour entry for {servers(pinned)}",
             "check that the MAC address in `ip neigh` is still correct",
         )
+    twins = [name for name, member in facts.listed if member.address in view.facts.sharing_mac]
+    if not failing.isdisjoint(twins):  # proxy ARP and ipvlan share one on purpose
+        names = twins if twins[1:] else [view.server, *twins]
+        yield Step(f"{servers(names)} have the same MAC address", "check `ip link` there, if a host was cloned")
 
 
 def _aborted_handshakes(view: HostView, name: ServerName, named: Collection[ServerName]) -> Iterator[Step]:
@@ -135,10 +150,6 @@ def _aborted_handshakes(view: HostView, name: ServerName, named: Collection[Serv
             f"TLS handshakes between {server(name)} and {servers(peers)} keep failing",
             "compare their cluster certificates and their clocks",
         )
-    twins = [name for name, member in facts.listed if member.address in view.facts.sharing_mac]
-    if not failing.isdisjoint(twins):  # proxy ARP and ipvlan share one on purpose
-        names = twins if twins[1:] else [view.server, *twins]
-        yield Step(f"{servers(names)} have the same MAC address", "check `ip link` there, if a host was cloned")
 
 
 def _failing_joins(view: HostView) -> Iterator[Step]:

@@ -49,7 +49,7 @@ _LOSS_RATE = 0.02
 _OUTAGE_SHARE = 0.1
 """Minimum fraction of the time spent missing or catching up that can explain late acknowledgements."""
 _NO_TIME = Spread(0, 0.0, 0.0, 0.0, 0.0, 0.0)
-_CONGESTED = "The round-trip time varies widely, as on a saturated link."
+_CONGESTED = "The round-trip time is high or varies widely, as on a saturated link."
 _NO_ROUND_TRIPS = "This capture has no round-trip times, so it cannot separate disk from network latency."
 
 

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import Spans
 from raft_dissect.cluster.state.writes import least_round_trip
+from raft_dissect.cluster.thresholds import QUEUED_SECONDS
 from raft_dissect.diagnosis.findings import Advice, Description, Finding, last_unless_recurring
 from raft_dissect.diagnosis.visibility import is_seen
 from raft_dissect.diagnosis.words import seconds_between, server, servers
@@ -151,10 +152,27 @@ def slow_network(facts: ClusterFacts) -> Iterator[Finding]:
         if spread is None or not is_measured(spread):
             continue
         had_outage = not missing.isdisjoint((path.sender, path.receiver))
-        if spread.p50 >= HIGH_MEDIAN_RTT_SECONDS:  # the start is unknown, so cite the latest message
+        if spread.p50 >= QUEUED_SECONDS and [view.server for view in facts.hosts] == [path.receiver]:
+            yield _own_queue(path.sender, path.receiver, spread, facts.last_seen(path.sender) or path.place)
+        elif spread.p50 >= HIGH_MEDIAN_RTT_SECONDS:  # the start is unknown, so cite the latest message
             yield high_round_trip(path.sender, path.receiver, spread, facts.last_seen(path.sender) or path.place)
         elif spread.p95 >= _HIGH_RTT_SECONDS and not had_outage:
             yield high_round_trip(path.sender, path.receiver, spread, path.place)._replace(severity="note")
+
+
+def _own_queue(sender: ServerName, own: ServerName, seconds: Spread, place: Place) -> Finding:
+    """Describe a delay between two packets on the inspected host's interface, which no other host can cause."""
+    return Finding.of(
+        "warning",
+        "slow_network",
+        Description(
+            f"packets queue up on the host of {server(own)}",
+            f"its ACKs to {server(sender)} leave after a median of {duration(seconds.p50)}",
+        ),
+        Advice("check what saturates its link, and its traffic shaping with `tc -s qdisc`"),
+        (own, sender),
+        (place,),
+    )
 
 
 def is_measured(round_trips: Spread) -> bool:

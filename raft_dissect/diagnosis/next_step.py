@@ -8,7 +8,7 @@ from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.recurrence import recurring
 from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.diagnosis.findings import Step
-from raft_dissect.diagnosis.hints import host_hints
+from raft_dissect.diagnosis.hints import host_hints, slow_peers
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 from raft_dissect.diagnosis.missing import rejection_before
 from raft_dissect.diagnosis.words import bring_back, server, servers
@@ -112,18 +112,28 @@ def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
     """
     found: dict[str, Step] = {}
     named = {name for finding in findings if is_ongoing(finding) for name in finding.servers[:1]}
-    for finding in findings:
-        is_slow_path = (finding.kind, finding.severity) == ("slow_network", "warning")
+    for finding in (finding for finding in findings if not _is_slow_path(finding)):
         kind = KINDS[finding.kind]
         is_covered = not finding.ended and (kind.subject == "latency" or not named.isdisjoint(finding.servers))
         is_said = is_ongoing(finding) or kind.of_capture or is_covered
         is_notable = finding.severity != "note" or (kind.subject == "writes" and facts.write_doubt is None)
         is_notable = is_notable or finding.kind == "server_restarted"
-        if is_slow_path or (facts.hosts and is_notable and not is_said):
-            figures = (" (", finding.detail, ")") if is_slow_path else ()
-            found.setdefault(finding.kind, Step(joined("", (finding.summary, *figures)), finding.action))
+        if facts.hosts and is_notable and not is_said:
+            found.setdefault(finding.kind, Step(finding.summary, finding.action))
     hints = (hint for view in facts.hosts for hint in host_hints(facts, view, named | facts.still_missing))
-    return [step.text for step in (*found.values(), *hints)]
+    return [step.text for step in (*slow_path(facts, findings), *found.values(), *hints)]
+
+
+def slow_path(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:
+    """Return the first path with a high round-trip time. It can explain slow writes, lag and missed heartbeats."""
+    parts: list[Finding | Effect] = [*findings, *(effect for finding in findings for effect in finding.effects)]
+    slow = filter(_is_slow_path, parts)
+    captured = (Step(joined("", (found.summary, " (", found.detail, ")")), found.action) for found in slow)
+    return [*captured, *(hint for view in facts.hosts for hint in slow_peers(view))][:1]
+
+
+def _is_slow_path(finding: Finding | Effect) -> bool:
+    return (finding.kind, finding.severity) == ("slow_network", "warning")
 
 
 def _direct(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Finding]:
@@ -228,7 +238,7 @@ def _faults(
         kind = KINDS[finding.kind]
         if kind.headline:
             yield Step(kind.headline, finding.action)
-        elif covered.isdisjoint(finding.servers):
+        elif covered.isdisjoint(finding.servers[:1]) and (covered - {*behind}).isdisjoint(finding.servers):
             is_either_end = finding.kind in ("retransmissions", "large_packets_lost") and len(finding.servers) == 2
             remedy = None if kind.may_be_stranger or is_either_end else _remedy(facts, finding)
             yield _with_reason(finding) if remedy is None else _about(finding.servers[0], remedy)

@@ -65,12 +65,12 @@ def offline_members(facts: ClusterFacts) -> Iterator[Finding]:
     explained = facts.still_missing | {
         name for view in facts.hosts for name, probe in view.probes if probe.outcome != "responded"
     }
-    action = "check its daemon's log, its link and its clock"
+    action = "check its daemon's log, its firewall, its link and its clock"
     unexplained = [
         record for record in records if record.offline_seconds and names.get(record.address) not in explained
     ]
     if len(unexplained) == len(records) - 1 > 1:
-        action = "check the leader's log, certificate and clock first, because it marks all its peers offline"
+        action = "check the leader's log, certificate, firewall and clock first, because it marks all its peers offline"
     elif any(names.get(record.address) != view.server for record in unexplained for view in facts.hosts):
         action = f"run `health` there, and {action}"
     for record in unexplained:

@@ -1,4 +1,4 @@
-"""Reads the age and the retransmissions of a server's connections, which show trouble from before the capture.
+"""Reads the age, losses and round-trip time of a server's connections, which show trouble from before the capture.
 
 Source: sock_diag(7), linux/inet_diag.h and linux/tcp.h. Nothing is sent to the network.
 """
@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import socket
 import struct
+import sys
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING
+from operator import attrgetter
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.capture.interfaces.netlink import NetlinkSocket, attribute
 from raft_dissect.values.host import PeerHistory
@@ -24,8 +26,21 @@ _REQUEST = struct.Struct("!BBB5xHH16s16s4x8s")
 _NO_COOKIE = b"\xff" * 8
 _RESPONSE = struct.Struct("=xB70x")
 """`struct inet_diag_msg`: the state."""
-_TCP_INFO = struct.Struct("=44xI4xI44xI52xI")
-"""`struct tcp_info` of Linux 4.6: milliseconds since data was sent and received, retransmissions, and data segments."""
+_TCP_INFO = struct.Struct("=44xI4xI12xI28xI52xI")
+"""`struct tcp_info` of Linux 4.6: milliseconds since data was sent and received, the smoothed round-trip time in
+microseconds, retransmissions, and data segments."""
+_ACTIVE_MS = 5000
+"""An idle connection keeps an old round-trip time."""
+_DUPLICATES = slice(216, 220)
+"""`tcpi_dsack_dups` of Linux 4.19: the retransmissions that the peer reported as unnecessary."""
+
+
+class _TcpInfo(NamedTuple):
+    sent_ms: int
+    received_ms: int
+    round_trip_us: int
+    retransmissions: int
+    segments: int
 
 
 def peer_history(address: str, connections: Sequence[Ends]) -> PeerHistory | None:
@@ -34,12 +49,20 @@ def peer_history(address: str, connections: Sequence[Ends]) -> PeerHistory | Non
     Return None if there are none, or if the kernel does not describe each of them.
     """
     with suppress(OSError, struct.error, ValueError), closing(NetlinkSocket(_SOCK_DIAG)) as kernel:
-        sent, received, retransmitted, segments = zip(*(_tcp_info(kernel, ends) for ends in connections), strict=True)
-        return PeerHistory(address, max(*sent, *received), sum(segments), sum(retransmitted))
+        found = [_tcp_info(kernel, ends) for ends in connections]
+        # One old stall inflates the average of a connection that sends rarely, so the busiest one decides.
+        busiest = max((info for info in found if info.sent_ms < _ACTIVE_MS), key=attrgetter("segments"), default=None)
+        return PeerHistory(
+            address=address,
+            quiet_ms=max(max(info.sent_ms, info.received_ms) for info in found),
+            segments=sum(info.segments for info in found),
+            retransmissions=sum(info.retransmissions for info in found),
+            round_trip_ms=0 if busiest is None else busiest.round_trip_us // 1000,
+        )
     return None
 
 
-def _tcp_info(kernel: NetlinkSocket, ends: Ends) -> tuple[int, ...]:
+def _tcp_info(kernel: NetlinkSocket, ends: Ends) -> _TcpInfo:
     family = socket.AF_INET6 if ":" in ends.remote[0] else socket.AF_INET
     packed = (socket.inet_pton(family, host) for host, _ in (ends.local, ends.remote))
     ports = ends.local[1], ends.remote[1]
@@ -47,4 +70,6 @@ def _tcp_info(kernel: NetlinkSocket, ends: Ends) -> tuple[int, ...]:
     response = kernel.query(_BY_FAMILY, request)
     if _RESPONSE.unpack_from(response) != (_ESTABLISHED,):  # the lookup falls back to the listening socket
         raise ConnectionError("the connection has been closed")
-    return _TCP_INFO.unpack_from(attribute(response, _RESPONSE.size, _INFO))
+    data = attribute(response, _RESPONSE.size, _INFO)
+    info, unnecessary = _TcpInfo(*_TCP_INFO.unpack_from(data)), int.from_bytes(data[_DUPLICATES], sys.byteorder)
+    return info._replace(retransmissions=max(info.retransmissions - unnecessary, 0))

@@ -29,6 +29,7 @@ from raft_dissect.diagnosis.next_step import (
     next_steps,
     receiving,
     remarks,
+    slow_path,
 )
 from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import server, servers
@@ -262,7 +263,7 @@ def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool
     """Return what does not change the state of a cluster with a leader, but may be what the operator looks for."""
     if has_fault:
         returned = just_back(facts, findings) if facts.hosts else ()
-        steps = unexplained_delay(facts, findings), unaccounted_members(facts), *returned
+        steps = *slow_path(facts, findings), unexplained_delay(facts, findings), unaccounted_members(facts), *returned
         return [step.text for step in steps if step]
     return [*_slow_followers(facts), *clues(facts, findings), *(step.text for step in just_back(facts, findings))]
 

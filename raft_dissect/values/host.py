@@ -120,6 +120,9 @@ class PeerHistory(NamedTuple):
     segments: int
     """The data segments that were sent, including retransmissions."""
     retransmissions: int
+    """Without those that only a delay caused, if the peer has reported them."""
+    round_trip_ms: int = 0
+    """The smoothed round-trip time of the busiest connection that has just sent data; 0 if there is none."""
 
 
 class ServerProcess(NamedTuple):

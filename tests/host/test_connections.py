@@ -1,5 +1,6 @@
 """The history of real TCP connections, as the kernel reports it."""
 
+import re
 import socket
 import subprocess
 import sys
@@ -8,11 +9,18 @@ import time
 import pytest
 
 from raft_dissect.capture.processes.finding import Ends
-from raft_dissect.host.connections import peer_history
+from raft_dissect.host.connections import _TcpInfo, peer_history
 from tests.support.drive.command import environment
 from tests.support.rig.network import Network
+from tests.support.rig.waiting import wait_for
 from tests.support.skips import needs_clusters
 
+_HISTORY = """
+from raft_dissect.capture.processes.finding import Ends
+from raft_dissect.host.connections import peer_history
+
+print(*peer_history("", [Ends(*{})])[3:])
+"""
 _LOSE = """
 import socket, subprocess
 from raft_dissect.capture.processes.finding import Ends
@@ -25,7 +33,7 @@ rule = "INPUT -p tcp --dport 9000 -m statistic --mode nth --every 100 --packet 0
 subprocess.run(["iptables", "-w", "-A", *rule.split()], check=True)
 client.send(b"x")
 accepted.recv(1)
-print(*peer_history("", [Ends(client.getsockname(), client.getpeername())])[2:])
+print(*peer_history("", [Ends(client.getsockname(), client.getpeername())])[2:4])
 """
 
 
@@ -40,6 +48,42 @@ def test_a_connection_with_data_in_one_direction_shows_its_age(family, host):
             history = peer_history("peer:1", [Ends(client.getpeername(), client.getsockname())])
     assert 180 <= history.quiet_ms <= 1000 * (time.monotonic() - begun) + 20  # the kernel counts in jiffies
     assert (history.address, history.segments - history.retransmissions) == ("peer:1", 1)
+
+
+def test_the_round_trip_time_is_that_of_the_busiest_connection_that_has_just_sent(monkeypatch):
+    infos = [
+        _TcpInfo(sent_ms=60_000, received_ms=0, round_trip_us=900_000, retransmissions=0, segments=5000),
+        _TcpInfo(sent_ms=10, received_ms=0, round_trip_us=700_000, retransmissions=0, segments=5),
+        _TcpInfo(sent_ms=10, received_ms=0, round_trip_us=2000, retransmissions=0, segments=500),
+    ]
+    monkeypatch.setattr("raft_dissect.host.connections._tcp_info", lambda _, info: info)
+    assert peer_history("peer:1", infos).round_trip_ms == 2
+
+
+@needs_clusters()
+def test_a_delay_shows_as_round_trip_time_and_not_as_loss():
+    """The delay exceeds the retransmission timeout that the handshake has set, so the segment is sent twice."""
+    with Network(switched=True) as network:
+        network.add(1)
+        network.add(2)
+        with network.socket(2, socket.AF_INET) as listener, network.socket(1, socket.AF_INET) as client:
+            listener.bind((network.ip(2), 9000))
+            listener.listen()
+            client.connect(listener.getsockname())
+            network.switch.set(1, 2, delay=0.6)
+            client.send(b"x")
+            # `ss` is the reference: it shows the retransmissions, and the duplicates that the peer reported.
+            wait_for("all duplicates", lambda: _are_all_duplicates(network))
+            ends = client.getsockname(), client.getpeername()
+            command = [*network.command(1), sys.executable, "-c", _HISTORY.format(ends)]
+            retransmissions, milliseconds = map(int, subprocess.check_output(command, env=environment()).split())
+    assert (retransmissions, milliseconds > 50) == (0, True)  # the smoothed time takes an eighth of a new sample
+
+
+def _are_all_duplicates(network):
+    shown = subprocess.check_output([*network.command(1), "ss", "-Htni"], text=True)
+    counts = re.search(r"retrans:0/(\d+) .*dsack_dups:(\d+)", shown)
+    return counts is not None and counts[1] == counts[2]
 
 
 def test_a_listening_socket_does_not_stand_in_for_a_closed_connection():

@@ -85,6 +85,8 @@ class HostView(NamedTuple):
     """The peers to which a connection of the local server has been retransmitting for seconds."""
     without_port: tuple[ServerName, ...] = ()
     """The members for which the host has no free ephemeral port. They were not probed."""
+    slow_peers: tuple[tuple[ServerName, float], ...] = ()
+    """The peers to which the host's kernel measures a high round-trip time, and that time in seconds."""
 
     @property
     def unrouted(self) -> tuple[ServerName, ...]:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.causes import Episode, attempts
+from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 
 _ASKS_FOR_VOTES = attempts("raft answered", "link unanswered", "observer answered")
 """A server that sends requests of its own instead of responses is not receiving the heartbeats."""
+_ROUND_TRIPS = 8
+"""A retransmission timeout is about three round trips, and both a request and its response may need one."""
 
 
 class Delivery:
@@ -61,6 +64,7 @@ class Delivery:
             return episode
         is_delivered = is_stalled or (self._receives(begun, ended) and not self._may_be_in_backoff(begun, until))
         is_due = is_delivered and not is_starting and not self._may_have_backlog(begun, until)
+        is_due = is_due and not self._may_be_in_transit(begun, until)
         return episode.observing("host answered", "link answered") if is_due else episode.observing("host answered")
 
     def has_idle_connection(self) -> bool:
@@ -108,6 +112,15 @@ class Delivery:
             return False
         before = first.time_ns - pause_ns, first.time_ns - thresholds.IN_FLIGHT_NS
         return evidence.packets_of_others(()).last_until(before[0]) is not None and not requests.within(*before)
+
+    def _may_be_in_transit(self, begun: Place, until: Place) -> bool:
+        """Whether a silence lasted only a few round trips of a slow path at the server or at the capture point."""
+        evidence = self._evidence
+        pairs = {link[:2] for name in (self._name, self._facts.vantage) if name for link in evidence.links(name)}
+        spreads = filter(None, (evidence.round_trips(*pair) for pair in pairs))
+        kernels = (seconds for view in self._facts.hosts for _, seconds in view.slow_peers)
+        slowest = max((*(found.p50 for found in spreads), *kernels), default=0)
+        return until.time_ns - begun.time_ns < _ROUND_TRIPS * slowest * SECOND_NS
 
     def _was_up_to_date(self, term: int) -> bool:
         """Whether the server voted for the leader of a term, and rejected none of its entries."""

@@ -9,11 +9,11 @@ from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.host_connections import with_connections
 from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.rosters import listed_servers
-from raft_dissect.cluster.thresholds import RECENT_NS, STABLE_NS
+from raft_dissect.cluster.thresholds import QUEUED_SECONDS, RECENT_NS, STABLE_NS
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.facts.hosts import ListedServer
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import Observations
     from raft_dissect.values import Member
-    from raft_dissect.values.host import Inspection
+    from raft_dissect.values.host import HostFacts, Inspection
 
 
 def host_views(facts: ClusterFacts, evidence: Evidence, inspected: Inspected) -> tuple[HostView, ...]:
@@ -70,7 +70,17 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
     )
     was_paused = inspection.paused is not None and end_ns - inspection.paused.time_ns < RECENT_NS
     view = HostView(own, facts, inspection.first, inspection.place, probes, reopened=reopened, was_paused=was_paused)
-    return view._replace(young_seconds=young_seconds, missing_routes=MissingRoutes(peers, faulty.lacks_carrier, ended))
+    return view._replace(
+        young_seconds=young_seconds,
+        missing_routes=MissingRoutes(peers, faulty.lacks_carrier, ended),
+        slow_peers=_slow_peers(facts, names),
+    )
+
+
+def _slow_peers(facts: HostFacts, names: Mapping[str, ServerName]) -> tuple[tuple[ServerName, float], ...]:
+    histories = () if facts.process is None else facts.process.histories
+    slow = (history for history in histories if history.round_trip_ms / 1000 >= QUEUED_SECONDS)
+    return tuple((names[history.address], history.round_trip_ms / 1000) for history in slow if history.address in names)
 
 
 def _attributed(view: HostView, facts: ClusterFacts, observations: Observations) -> HostView:

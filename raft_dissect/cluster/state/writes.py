@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 _MIN_SAMPLES = 10
 _FEW_SAMPLES = 3
-_QUEUE_SECONDS = 0.1
+_JITTER_SECONDS = 0.1
 """Well above the 40 ms of a delayed ACK."""
 _CONTENDED = 15
 """So many lock failures are more than the retries of the clients that one transaction delays."""
@@ -154,9 +154,15 @@ def _round_trip(leader: ServerName, follower: ServerName, facts: ClusterFacts, e
 
 
 def is_queueing(facts: ClusterFacts, leader: ServerName, follower: ServerName) -> bool:
-    """Whether segments between two servers wait in queues, as on a saturated link."""
+    """Whether segments between two servers may wait in queues. One that never drains shows as a steady delay.
+
+    The slower a path is, the fewer samples it yields.
+    """
+    if any({view.server, peer} == {leader, follower} for view in facts.hosts for peer, _ in view.slow_peers):
+        return True
     spreads = (path.round_trip_seconds for path in facts.paths if {path.sender, path.receiver} == {leader, follower})
-    return any(found.p95 - found.min >= _QUEUE_SECONDS for found in spreads if found and found.samples >= _MIN_SAMPLES)
+    measured = (found for found in spreads if found and found.samples >= _FEW_SAMPLES)
+    return any(each.p95 - each.min >= _JITTER_SECONDS or each.min >= thresholds.QUEUED_SECONDS for each in measured)
 
 
 def least_round_trip(measured: Spread | None) -> float:

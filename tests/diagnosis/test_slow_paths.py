@@ -1,0 +1,76 @@
+"""Paths that are saturated or drop large packets, between sound servers. The captures are from `health --write`."""
+
+import pytest
+
+from raft_dissect.api import analyze
+from raft_dissect.values.host import PeerHistory
+from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, THREE, host, write_inspected
+from tests.support.build.notices import ONE, TWO, icmp
+from tests.support.build.packets import MILLISECOND, START, SYN, Address, capture, ipv4, tcp
+from tests.support.build.scripts import address
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+
+def line(name):
+    return run("health", str(TEST_DATA / f"services/{name}.pcapng.xz")).out
+
+
+def test_a_saturated_uplink_is_named_and_no_follower_is_called_hung():
+    """A backup keeps 1.5 s of packets in the queue of the leader, 10.77.0.1."""
+    found = line("saturated-uplink")
+    assert "packets queue up on the host of server 10.77.0.1" in found
+    assert "hung" not in found
+
+
+def test_a_member_behind_a_throttled_port_does_not_call_its_peer_hung():
+    """The switch delivers 48 kbit/s to this follower, so its handshakes take seconds."""
+    assert "hung" not in line("throttled-downlink")
+
+
+def test_writes_that_wait_for_the_network_are_not_blamed_on_the_disks_first():
+    """The switch limits the leader's traffic to 40 kbit/s for each follower."""
+    found = line("throttled-leader")
+    assert "writes are slow: check the bandwidth from the leader" in found
+    assert "round-trip time" in found
+
+
+@pytest.mark.parametrize(("milliseconds", "is_named"), [(1500, True), (200, False)], ids=["queue", "delayed ACKs"])
+def test_the_kernel_shows_a_slow_path_that_the_capture_has_not_measured(tmp_path, milliseconds, is_named):
+    process = RUNNING._replace(histories=(PeerHistory(address(1), 600_000, 1000, 0, milliseconds),))
+    found = run("health", write_inspected(tmp_path, host(2, process=process), FOLLOWING)).out
+    assert ("TCP round-trip time from server node2 to server node1 is" in found) == is_named
+    assert ("no fault found" in found) != is_named
+
+
+def test_a_lagging_follower_still_names_its_stuck_connection_to_another_member():
+    """All paths drop the packets of more than 1,400 bytes."""
+    assert "the MTU of the path" in line("small-mtu-lagging")
+
+
+def dropping_large_packets(facts, number):
+    probes = (probe._replace(failing_mtu=1500 if probe.address == address(number) else None) for probe in facts.probes)
+    return facts._replace(probes=tuple(probes))
+
+
+@pytest.mark.parametrize(("peer", "code"), [(3, 10), (4, 0)], ids=["voter", "spare"])
+def test_a_probe_that_loses_large_packets_degrades_the_cluster_if_it_leads_to_a_voter(tmp_path, peer, code):
+    facts = dropping_large_packets(host(1, (*THREE, "spare"), probes={}), peer)
+    done = run("health", write_inspected(tmp_path, facts, LEADING))
+    assert done.code == code
+    assert f"full-sized packets from server node1 to server node{peer} are lost" in done.out
+    assert "an MTU of 1500" in done.out
+
+
+def test_working_path_mtu_discovery_is_no_fault():
+    """A router has just begun to forward at most 1,400 bytes, and reports that for two packets of one burst."""
+    assert "too large" not in line("path-mtu-discovery")
+
+
+@pytest.mark.parametrize(("mtu", "words"), [(1400, "of both hosts to 1400"), (0, "of both hosts to that of the path")])
+def test_a_router_that_keeps_reporting_large_packets_is_named(mtu, words):
+    quoted = ipv4(ONE, TWO, tcp(Address(ONE, 40000), Address(TWO, 9001), 1, 0, SYN, b""))
+    errors = capture([icmp(3, 4, quoted, mtu)] * 3)
+    packets = [error._replace(time_ns=START + n * 1000 * MILLISECOND) for n, error in enumerate(errors, 1)]
+    findings = analyze(sorted([*LEADING, *packets], key=lambda packet: packet.time_ns)).findings
+    assert [words in finding.advice for finding in findings if finding.kind == "large_packets_lost"] == [True]
