@@ -27,6 +27,8 @@ def leader_to_ask(report: Report, conditions: tuple[Condition, ...], local: Sour
         return None
     hosts = [split(address)[0] for address in leader.addresses if is_place(address)]
     host = hosts[-1] if hosts else leader.host
+    if facts.hosts and facts.vantage in (conditions[0].members.unseen if conditions[0].members else ()):
+        return None  # the leader would only refer back to this member
     if facts.vantage is not None:
         return None if facts.vantage == name else host
     return None if any(ends.local[0] == host for ends in local.server.sockets) else host
@@ -165,12 +167,22 @@ def with_probe_hint(report: Report, conditions: tuple[Condition, ...]) -> tuple[
     )
 
 
+def _may_be_the_network(condition: Condition) -> bool:
+    """Whether a voter fails in a way that a firewall or the path's MTU would explain, which probes test."""
+    members = condition.members
+    if condition.state != "degraded" or members is None:
+        return False
+    is_vague = members.behind or any(absence.kind in ("unresponsive", "cut_off") for absence in members.missing)
+    return bool(is_vague) or any(finding.kind == "member_offline" for finding in condition.findings)
+
+
 def _suggesting_probes(condition: Condition) -> Condition:
     """A failed voter is soon demoted to a spare, which gets no traffic. The cluster is then healthy without it."""
     from raft_dissect.diagnosis.words import servers  # imported lazily: start-up time
 
-    if condition.state == "unknown":
-        step = joined("; ", (condition.next_step, "add --probe to check the other members"))
+    if condition.state == "unknown" or _may_be_the_network(condition):
+        checked = "the other members" if condition.state == "unknown" else "the firewalls and the MTU"
+        step = joined("; ", (condition.next_step, f"add --probe to check {checked}"))
         return condition._replace(next_step=step)
     unchecked = [row.server for row in condition.table if row.state == "unknown"]
     if condition.state != "healthy" or not unchecked:

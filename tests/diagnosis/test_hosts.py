@@ -22,6 +22,7 @@ from tests.support.build.tcp_fields import sent_at
 from tests.support.build.transformations import numbered
 from tests.support.drive.command import run
 from tests.support.drive.health import health, states
+from tests.support.paths import TEST_DATA
 
 _ELSEWHERE = RUNNING._replace(other_listeners=("127.0.0.1:9001",))
 _CONNECTED = RUNNING._replace(peers=(address(1),))
@@ -495,6 +496,18 @@ def test_an_unusual_path_is_mentioned_only_if_its_peer_cannot_be_reached(capture
 
     assert words in line(3)
     assert words not in line(2)
+
+
+def test_a_member_without_a_leader_names_its_own_unusual_path_first(capture):
+    facts = host(2, probes={1: "timeout"}, static_neighbours=(address(1),))
+    assert run("health", capture(facts)).out.startswith("unknown: server node2 has a static neighbour entry for")
+
+
+@pytest.mark.parametrize(("name", "is_suggested"), [("small-mtu-lagging", True), ("second-interface", False)])
+def test_probes_are_suggested_for_a_voter_whose_fault_may_be_the_network(name, is_suggested):
+    report = api.analyze(TEST_DATA / f"services/{name}.pcapng.xz")
+    (found,) = with_probe_hint(report, conditions(report))
+    assert (found.state, "add --probe" in found.next_step) == ("degraded", is_suggested)
 
 
 def test_a_route_that_works_for_another_peer_is_not_mentioned(capture):

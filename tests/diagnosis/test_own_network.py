@@ -2,6 +2,9 @@
 
 import pytest
 
+from raft_dissect.api import analyze
+from raft_dissect.commands.referral import referred_to_leader
+from raft_dissect.results.condition import conditions
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
@@ -45,8 +48,9 @@ def test_refusals_by_the_own_firewall_do_not_make_the_peers_down():
 
 def test_a_follower_whose_responses_are_intercepted_does_not_refer_to_the_leader():
     """A NAT rule sends its outgoing connections to a local HTTP server."""
-    found = line("transparent-proxy")
-    assert "whether its firewall or a proxy intercepts its connections to server 10.88.0.11" in found
+    report = analyze(TEST_DATA / "services/transparent-proxy.pcapng.xz")
+    (found,) = referred_to_leader(report, conditions(report), local=None)
+    assert found.next_step.endswith("whether its firewall or a proxy intercepts its connections to server 10.88.0.11")
 
 
 def test_refusals_to_a_second_address_are_the_peers_own():
