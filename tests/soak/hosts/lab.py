@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 PRODUCTS = ("lxd", "go-tls")
 HEALTHY, DEGRADED, NO_LEADER, UNKNOWN = 0, 10, 11, 12
 _LIMIT_SECONDS = 15
+_SETTLE_SECONDS = 12
 _NO_BLAME = "is (probably )?leader|follows|is a running spare|gets no response"
 
 
@@ -122,6 +123,10 @@ class Lab:
         for host, code, output, seconds in self._everywhere("--probe", hosts):
             verdict = self._verdict(truth, host, code, output, begun) or ("LATE" if seconds > _LIMIT_SECONDS else "ok")
             self.results.append(Result(f"at {host}{'*' * (host in truth.faulty)} --probe", verdict, output, seconds))
+
+    def expect_later(self, truth: Truth, hosts: Sequence[int] = ()) -> None:
+        clock.sleep(_SETTLE_SECONDS)
+        self.expect(truth, hosts)
 
     def _everywhere(self, option: str, hosts: Sequence[int]) -> list[tuple[int, int, str, float]]:
         with ThreadPoolExecutor(3) as pool:

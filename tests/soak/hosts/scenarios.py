@@ -16,23 +16,20 @@ from tests.drills import clock
 from tests.drills.situation import Situation
 from tests.drills.situations import SITUATIONS, field_faults
 from tests.drills.truth import Surroundings
+from tests.soak.hosts import networks
 from tests.soak.hosts.lab import DEGRADED, HEALTHY, NO_LEADER, Scenario, Truth
 from tests.soak.hosts.procedures import failing_probes, ssh_recipe, thousand_probes
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from tests.soak.hosts.lab import Lab
 
-_SETTLE_SECONDS = 12
 _NO_FAULT = Truth([HEALTHY], elsewhere="^(?!.*disk)(healthy|.*(no fault found|running spare|but one write took))")
 """On a busy machine, a single write of a healthy cluster can be slow. That rules out `healthy`, and blames nobody."""
 _GO, _LXD = ("go-tls",), ("lxd",)
 _STANDBY = 1
 _PIDFD_GETFD = 438
-
-
-def _expect_later(lab: Lab, truth: Truth, hosts: list[int] | None = None) -> None:
-    clock.sleep(_SETTLE_SECONDS)
-    lab.expect(truth, hosts or ())
 
 
 def _edit_hosts_file(lab: Lab, host: int, old: str, new: str) -> None:
@@ -63,7 +60,7 @@ def name_gone(lab: Lab) -> None:
     for host in lab.members:
         _edit_hosts_file(lab, host, f"node{victim}.lab", "gone.lab")
     lab.cluster.launch(victim)
-    _expect_later(lab, Truth([DEGRADED], [victim], "name that does not resolve"))
+    lab.expect_later(Truth([DEGRADED], [victim], "name that does not resolve"))
 
 
 def listener_gone(lab: Lab) -> None:
@@ -75,7 +72,7 @@ def listener_gone(lab: Lab) -> None:
     os.close(process)
     with socket.socket(fileno=copy) as listener:
         listener.shutdown(socket.SHUT_RDWR)
-    _expect_later(lab, Truth([HEALTHY, DEGRADED], [victim], "does not listen"))
+    lab.expect_later(Truth([HEALTHY, DEGRADED], [victim], "does not listen"))
 
 
 def no_voters(lab: Lab) -> None:
@@ -89,7 +86,7 @@ def no_voters(lab: Lab) -> None:
         assert not dqlite.dqlite_node_create(ctypes.c_uint64(1), b"1", bytes(lab.data(host)), ctypes.byref(node))
         assert not dqlite.dqlite_node_recover_ext(node, (ctypes.c_uint64 * 4 * len(rows))(*rows), len(rows))
         lab.cluster.launch(host)
-    _expect_later(lab, Truth([NO_LEADER], lab.members, "without voters"))
+    lab.expect_later(Truth([NO_LEADER], lab.members, "without voters"))
 
 
 def new_address(lab: Lab) -> None:
@@ -100,7 +97,7 @@ def new_address(lab: Lab) -> None:
     lab.situation.run(victim, "sh", "-ec", f"ip address del {old}/64 dev eth0; ip address add {new}/64 dev eth0 nodad")
     _edit_hosts_file(lab, victim, f"{old} ", f"{new} ")
     lab.cluster.launch(victim)
-    _expect_later(lab, Truth([DEGRADED], [victim], f"has the address {new}, but its peers try {old}"))
+    lab.expect_later(Truth([DEGRADED], [victim], f"has the address {new}, but its peers try {old}"))
 
 
 def slow_disks(lab: Lab) -> None:
@@ -110,14 +107,14 @@ def slow_disks(lab: Lab) -> None:
         tracer = subprocess.Popen(["strace", "-f", "-qq", *options, "-p", str(lab.cluster.process(host))])
         lab.situation.cleanup.callback(tracer.wait)
         lab.situation.cleanup.callback(tracer.terminate)
-    _expect_later(lab, Truth([DEGRADED], lab.members, "disk"))
+    lab.expect_later(Truth([DEGRADED], lab.members, "disk"))
 
 
 def partial_restart(lab: Lab) -> None:
     lab.inflict("kill", *lab.members)
     for host in lab.members[2:]:
         lab.cluster.launch(host)
-    _expect_later(lab, Truth([NO_LEADER], lab.members[:2], "is not running"))
+    lab.expect_later(Truth([NO_LEADER], lab.members[:2], "is not running"))
 
 
 def quorum_lost_and_restored(lab: Lab) -> None:
@@ -125,13 +122,13 @@ def quorum_lost_and_restored(lab: Lab) -> None:
     lab.inflict("kill", first)
     clock.sleep(8)
     lab.inflict("kill", third)
-    _expect_later(lab, Truth([NO_LEADER], [first, third], "is not running"))
+    lab.expect_later(Truth([NO_LEADER], [first, third], "is not running"))
     for host in (first, third):
         lab.cluster.launch(host)
     returned = [len(lab.cluster.answers(host)) for host in lab.members]
     for host, polls in zip(lab.members, returned, strict=True):
         clock.require("a leader", lambda: len(lab.cluster.answers(host)) > polls and lab.roles(host).leader, 60)  # noqa: B023  # called at once
-    _expect_later(lab, _NO_FAULT, [first, second, third])
+    lab.expect_later(_NO_FAULT, [first, second, third])
 
 
 class _FrequentSnapshots(Situation):
@@ -158,7 +155,7 @@ def damaged_snapshot(lab: Lab) -> None:
 
 def changed_address(lab: Lab) -> None:
     field_faults.change_address(lab.network, lab.members[2])
-    _expect_later(lab, Truth([DEGRADED], [lab.members[2]], "does not have its address"))
+    lab.expect_later(Truth([DEGRADED], [lab.members[2]], "does not have its address"))
 
 
 def removed(lab: Lab) -> None:
@@ -172,19 +169,19 @@ def removed(lab: Lab) -> None:
     else:
         field_faults.remove_while_down(lab.cluster, victim, first)
     clock.require("the promotion", lambda: standby in lab.roles().voters, 60)
-    _expect_later(lab, _NO_FAULT._replace(faulty=[victim], cause="is not a member|removed from the cluster"))
+    lab.expect_later(_NO_FAULT._replace(faulty=[victim], cause="is not a member|removed from the cluster"))
 
 
 def hosts_off(lab: Lab) -> None:
     *victims, survivor = lab.members
     lab.inflict("unplug", *victims)
     lab.inflict("kill", *victims)
-    _expect_later(lab, Truth([NO_LEADER], victims, elsewhere="quorum is lost|^no leader"), [survivor])
+    lab.expect_later(Truth([NO_LEADER], victims, elsewhere="quorum is lost|^no leader"), [survivor])
 
 
 def firewall(lab: Lab) -> None:
     lab.inflict("drop", lab.members[2])
-    _expect_later(lab, Truth([DEGRADED], [lab.members[2]], "check the firewall of its host"))
+    lab.expect_later(Truth([DEGRADED], [lab.members[2]], "check the firewall of its host"))
 
 
 def empty_member_list(lab: Lab) -> None:
@@ -193,13 +190,13 @@ def empty_member_list(lab: Lab) -> None:
     lab.inflict("kill", victim)
     (lab.data(victim) / "cluster.yaml").write_text("")
     lab.cluster.launch(victim)
-    _expect_later(lab, Truth([DEGRADED], [victim], "empty or damaged cluster.yaml"), [victim])
+    lab.expect_later(Truth([DEGRADED], [victim], "empty or damaged cluster.yaml"), [victim])
     shutil.copy(lab.data(lab.members[0]) / "cluster.yaml", lab.data(victim))  # the advice
     lab.inflict("kill", victim)
     polls = len(lab.cluster.answers(victim))
     lab.cluster.launch(victim)
     clock.require("a leader", lambda: len(lab.cluster.answers(victim)) > polls and lab.roles(victim).leader, 60)
-    _expect_later(lab, _NO_FAULT)
+    lab.expect_later(_NO_FAULT)
 
 
 def reinstalled(lab: Lab) -> None:
@@ -209,7 +206,7 @@ def reinstalled(lab: Lab) -> None:
     shutil.rmtree(lab.data(victim).parents[1])
     lab.cluster.daemons.start(victim)
     lab.cluster.daemons.client(victim, "config", "set", "core.https_address", lab.cluster.daemons.address(victim))
-    _expect_later(lab, Truth([DEGRADED], [victim], elsewhere="foreign to the cluster"), others)
+    lab.expect_later(Truth([DEGRADED], [victim], elsewhere="foreign to the cluster"), others)
 
 
 def incomplete_upgrade(lab: Lab) -> None:
@@ -246,15 +243,23 @@ def lagging_standby(lab: Lab) -> None:
     """Only the leader sees how far a member is behind."""
     leader, *_, standby = lab.members
     lab.inflict_situation(standby)
-    _expect_later(lab, Truth([HEALTHY], [standby], elsewhere="a non-voter, is still catching up"), [leader])
+    lab.expect_later(Truth([HEALTHY], [standby], elsewhere="a non-voter, is still catching up"), [leader])
 
 
 def _of_drills(name: str, cause: str, elsewhere: str | None = None) -> Scenario:
     def play(lab: Lab) -> None:
         lab.inflict_situation(lab.members[2])
-        _expect_later(lab, Truth([DEGRADED], [lab.members[2]], cause, elsewhere))
+        lab.expect_later(Truth([DEGRADED], [lab.members[2]], cause, elsewhere))
 
     return Scenario(play, products=_GO, situation=SITUATIONS[name])
+
+
+def _after(prepare: Callable[[Lab], None], play: Callable[[Lab], None]) -> Callable[[Lab], None]:
+    def both(lab: Lab) -> None:
+        prepare(lab)
+        play(lab)
+
+    return both
 
 
 SCENARIOS = {
@@ -279,6 +284,12 @@ SCENARIOS = {
     "reinstalled": Scenario(reinstalled, products=_LXD),
     "hosts-off": Scenario(hosts_off, products=_GO),
     "firewall": Scenario(firewall, products=_GO),
+    "small-mtu": Scenario(networks.small_mtu, loaded=True),
+    "small-mtu-ipv6": Scenario(networks.small_mtu, products=_GO, surroundings=Surroundings(addressing="ipv6")),
+    "small-port-mtu": Scenario(networks.small_port_mtu, loaded=True),
+    "stateless-firewall": Scenario(networks.stateless_firewall),
+    "saturated-uplink": Scenario(networks.saturated_uplink, loaded=True),
+    "path-mtu-discovery": Scenario(_after(networks.route_through_tunnel, no_fault)),
     "empty-member-list": Scenario(empty_member_list, products=_GO),
     # A follower cannot see that another follower's writes fail.
     "read-only": _of_drills("disk-read-only", "read-only", "no fault found|degraded"),

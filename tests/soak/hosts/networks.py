@@ -1,0 +1,76 @@
+"""The scenarios in which every server is sound, and the network between them is not."""
+
+from __future__ import annotations
+
+import socket
+from typing import TYPE_CHECKING
+
+from tests.soak.hosts.lab import DEGRADED, NO_LEADER, Truth
+from tests.support.rig.network import BRIDGE, EDGE
+
+if TYPE_CHECKING:
+    from tests.soak.hosts.lab import Lab
+
+_HUB = 0
+_SO_SNDBUFFORCE, _DISCARD_PORT = 32, 9
+_BLACK_HOLE = "full-sized packets from .* are lost"
+
+
+def _shell(lab: Lab, host: int, script: str) -> None:
+    lab.situation.run(host, "sh", "-ec", script)
+
+
+def _send_single_segments(lab: Lab) -> None:
+    """Virtual links pass a batch of segments whatever their MTU, unlike a physical network."""
+    for host in lab.members:
+        _shell(lab, host, f"ip link set {EDGE} gso_max_segs 1")
+
+
+def small_mtu(lab: Lab) -> None:
+    """An overlay network silently drops the packets of more than 1,400 bytes between all members."""
+    _send_single_segments(lab)
+    for host in lab.members:
+        lab.network.firewall(host, "-i", EDGE, "-m", "length", "--length", "1401:65535", "-j", "DROP")
+    lab.expect_later(Truth([DEGRADED, NO_LEADER], lab.members, _BLACK_HOLE))
+
+
+def small_port_mtu(lab: Lab) -> None:
+    """The other end of a follower's virtual link has a smaller MTU."""
+    _send_single_segments(lab)
+    _shell(lab, _HUB, f"ip link set {lab.network.port(lab.members[2])} mtu 1400")
+    lab.expect_later(Truth([DEGRADED], [lab.members[2]], _BLACK_HOLE, _BLACK_HOLE))
+
+
+def route_through_tunnel(lab: Lab) -> None:
+    """Route all traffic through the hub, which forwards at most 1,400 bytes and says so. That is no fault."""
+    _send_single_segments(lab)
+    settings = "ip_forward=1", "ip_forward_use_pmtu=1", "conf.all.send_redirects=0", f"conf.{BRIDGE}.send_redirects=0"
+    lab.situation.run(_HUB, "sysctl", "-w", *(f"net.ipv4.{setting}" for setting in settings))
+    for host in lab.members:
+        _shell(lab, _HUB, f"ip route add {lab.network.ip(host)} dev {BRIDGE} mtu lock 1400")
+    for host in lab.members:
+        for peer in {*lab.members} - {host}:
+            _shell(lab, host, f"ip route add {lab.network.ip(peer)} via {lab.network.ip(_HUB)}")
+
+
+def stateless_firewall(lab: Lab) -> None:
+    """A follower's firewall opens the cluster's port, but drops the responses to its own connections."""
+    victim = lab.members[2]
+    lab.network.firewall(victim, "-i", EDGE, "-p", "tcp", "!", "--dport", str(lab.cluster.port), "-j", "DROP")
+    lab.expect_later(Truth([DEGRADED], [victim], "own (link and )?firewall"), [victim, lab.members[0]])
+
+
+def saturated_uplink(lab: Lab) -> None:
+    """A backup keeps the queue of the leader's shaped interface full, which delays each packet by 1.5 s."""
+    leader = lab.members[0]
+    _shell(lab, leader, f"tc qdisc add dev {EDGE} root tbf rate 2mbit burst 4000 latency 1500ms")
+    sender = lab.situation.cleanup.enter_context(lab.network.socket(leader, socket.AF_INET, socket.SOCK_DGRAM))
+    sender.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, 4 << 20)
+
+    def send(datagrams: int = 19) -> None:
+        for _ in range(datagrams):
+            sender.sendto(bytes(1400), socket.MSG_DONTWAIT, (lab.network.ip(_HUB), _DISCARD_PORT))
+
+    send(190)
+    lab.situation.repeat(send, 0.1)
+    lab.expect_later(Truth([DEGRADED], [leader], "packets queue up|round-trip time", "round-trip time"))
