@@ -25,7 +25,7 @@ from raft_dissect.host.load import recent_snapshot_bytes, snapshot_times
 from raft_dissect.host.log_files import log_fault
 from raft_dissect.host.lxd_records import with_lxd_records
 from raft_dissect.host.probes import ip_addresses
-from raft_dissect.host.process import DiskWrites, disk_writes, inspect_process, write_latency_ms
+from raft_dissect.host.process import DiskWrites, disk_writes, inspect_process, require_running, write_latency_ms
 from raft_dissect.host.proxy import has_proxy_for
 from raft_dissect.host.queues import (
     is_socket_deleted,
@@ -115,7 +115,9 @@ def _after_exit(facts: HostFacts, target: Target, identity: tuple[int, int] | No
 
 def _without_broken_connections(server: LocalServer) -> LocalServer:
     with suppress(OSError):  # it has just exited
-        return server._replace(sockets=usable_sockets(server.pid))
+        sockets = usable_sockets(server.pid)
+        require_running(server.pid)
+        return server._replace(sockets=sockets)
     return server
 
 

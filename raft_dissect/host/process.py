@@ -20,8 +20,10 @@ if TYPE_CHECKING:
 
 _PRESSURE_FILES: dict[Resource, str] = {"CPU": "cpu.pressure", "memory": "memory.pressure", "I/O": "io.pressure"}
 _STALLED_PERCENT = 50.0
-_STARTED_FIELD = 19
-"""The position of the start time in /proc/PID/stat, after the process name."""
+_FLAGS_FIELD, _STARTED_FIELD = 6, 19
+"""The positions of the flags and the start time in /proc/PID/stat, after the process name."""
+_EXITING = 0x4
+"""PF_EXITING."""
 _BLOCKED_SECONDS = 2.0
 _POLL_SECONDS = 0.05
 _APPENDS_SECONDS = 10.0
@@ -75,6 +77,7 @@ def appending(pid: int) -> list[tuple[str, str]]:
 
 def inspect_process(pid: int, folder: str | None) -> ServerProcess:
     """`folder` is the server's Raft directory. Raises OSError, ValueError or IndexError if the process exits."""
+    require_running(pid)
     status = status_of(pid)
     limit = re.search(r"^Max open files +(\d+)", Path(f"/proc/{pid}/limits").read_text(), re.MULTILINE)
     is_paused = status[0] == b"T" or _is_frozen(pid) or _is_held_by_debugger(pid)
@@ -90,6 +93,12 @@ def inspect_process(pid: int, folder: str | None) -> ServerProcess:
         max_open_files=int(limit[1]) if limit else None,
         stalled_on=tuple(stalled_on),
     )
+
+
+def require_running(pid: int) -> None:
+    """Raise OSError if a process has exited or is exiting. Until its parent reaps it, it only seems to lack sockets."""
+    if int(status_of(pid)[_FLAGS_FIELD]) & _EXITING:
+        raise ProcessLookupError(pid)
 
 
 def own_age_seconds() -> float:

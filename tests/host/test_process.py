@@ -109,3 +109,10 @@ def test_a_process_that_a_debugger_holds_is_paused():
             assert inspect_process(process.pid, None).is_paused
         finally:
             process.kill()
+
+
+def test_a_process_that_has_exited_is_not_inspected_while_it_awaits_its_parent():
+    with subprocess.Popen(["true"]) as process:
+        os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
+        with pytest.raises(ProcessLookupError):
+            inspect_process(process.pid, None)
