@@ -23,6 +23,11 @@ def test_a_saturated_uplink_is_named_and_no_follower_is_called_hung():
     assert "hung" not in found
 
 
+def test_a_host_whose_paths_are_all_slow_reports_no_outage_of_a_peer():
+    """The same at the leader 10.77.0.3, whose retransmission keeps 10.77.0.2 from responding for 4 s."""
+    assert "10.77.0.2 was" not in line("saturated-uplink.probed")
+
+
 def test_a_member_behind_a_throttled_port_does_not_call_its_peer_hung():
     """The switch delivers 48 kbit/s to this follower, so its handshakes take seconds."""
     assert "hung" not in line("throttled-downlink")

@@ -62,9 +62,11 @@ class Delivery:
             return episode.observing("raft answered") if is_starting else episode.observing(*_ASKS_FOR_VOTES)
         if not evidence.packets(self._name).within(due_ns, max(due_ns + thresholds.IN_FLIGHT_NS, last_ns)):
             return episode
+        if self._may_be_in_transit(begun, until):
+            is_own = any(len(view.slow_peers) > 1 and view.server != self._name for view in self._facts.hosts)
+            return episode.observing("host answered", *attempts("observer unreachable") if is_own else ())
         is_delivered = is_stalled or (self._receives(begun, ended) and not self._may_be_in_backoff(begun, until))
         is_due = is_delivered and not is_starting and not self._may_have_backlog(begun, until)
-        is_due = is_due and not self._may_be_in_transit(begun, until)
         return episode.observing("host answered", "link answered") if is_due else episode.observing("host answered")
 
     def has_idle_connection(self) -> bool:
