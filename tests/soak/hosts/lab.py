@@ -29,7 +29,7 @@ PRODUCTS = ("lxd", "go-tls")
 HEALTHY, DEGRADED, NO_LEADER, UNKNOWN = 0, 10, 11, 12
 _LIMIT_SECONDS = 15
 _SETTLE_SECONDS = 12
-_NO_BLAME = "is (probably )?leader|follows|is a running spare|gets no response"
+_NO_BLAME = "is (probably )?leader|follows|is a running spare|gets no response|entered term"
 
 
 class Scenario(NamedTuple):
