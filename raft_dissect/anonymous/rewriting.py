@@ -149,6 +149,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         log_fault=facts.process.log_fault,
         unacknowledging=tuple(map(pseudonym, facts.process.unacknowledging)),
         unaccepted=facts.process.unaccepted,
+        is_loop_blocked=facts.process.is_loop_blocked,
         is_socket_deleted=facts.process.is_socket_deleted,
         has_proxy=facts.process.has_proxy,
         listen_queue=facts.process.listen_queue,

@@ -167,8 +167,8 @@ def with_probe_hint(report: Report, conditions: tuple[Condition, ...]) -> tuple[
     )
 
 
-def _may_be_the_network(condition: Condition) -> bool:
-    """Whether a voter fails in a way that a firewall or the path's MTU would explain, which probes test."""
+def _is_unexplained(condition: Condition) -> bool:
+    """Whether a member fails in a way that a firewall, the MTU or a certificate would explain, which probes test."""
     members = condition.members
     if condition.state != "degraded" or members is None:
         return False
@@ -180,9 +180,9 @@ def _suggesting_probes(condition: Condition) -> Condition:
     """A failed voter is soon demoted to a spare, which gets no traffic. The cluster is then healthy without it."""
     from raft_dissect.diagnosis.words import servers  # imported lazily: start-up time
 
-    if condition.state == "unknown" or _may_be_the_network(condition):
-        checked = "the other members" if condition.state == "unknown" else "the firewalls and the MTU"
-        step = joined("; ", (condition.next_step, f"add --probe to check {checked}"))
+    if condition.state == "unknown" or _is_unexplained(condition):
+        purpose = "check the other members" if condition.state == "unknown" else "narrow down the cause"
+        step = joined("; ", (condition.next_step, f"add --probe to {purpose}"))
         return condition._replace(next_step=step)
     unchecked = [row.server for row in condition.table if row.state == "unknown"]
     if condition.state != "healthy" or not unchecked:

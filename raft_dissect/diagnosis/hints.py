@@ -8,7 +8,8 @@ from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.thresholds import MIN_LOSS_RATE, MIN_LOSSES, STARTING_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.probes import leave_loopback
-from raft_dissect.diagnosis.words import server, servers
+from raft_dissect.diagnosis.words import listed, server, servers
+from raft_dissect.util.addresses import is_loopback, split
 from raft_dissect.util.units import SECOND_NS, duration
 
 if TYPE_CHECKING:
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.values.host import PeerHistory, ServerProcess
 
+_MAX_HOSTS = 3
 _NEARLY_ALL = 0.9
 _RECENT_SECONDS = 120
 _SILENT = ("unanswered", "unacknowledged", "unresolved")
@@ -30,6 +32,7 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     if view.server is None or process is None:
         return
     name = server(view.server)
+    yield from _former_members(view, view.server, process)
     yield from stuck_connections(view, named)
     yield from _aborted_handshakes(view, view.server, named)
     if not named:  # a known fault explains retransmissions, and the promotion of another member
@@ -47,6 +50,22 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     is_unseen = [found.leader for found in facts.leaders] == [view.server] and not facts.elections and not named
     if is_unseen and age is not None and age <= _RECENT_SECONDS and view.facts.term > 1:
         yield Step(f"{name} entered term {view.facts.term} only {duration(max(age, 1))} ago", "")
+
+
+def _former_members(view: HostView, name: ServerName, process: ServerProcess) -> Iterator[Step]:
+    """Describe the remote clients of a cluster that was never changed. A first member without a log starts one.
+
+    Members with names are those of LXD or Incus, whose port also serves their API.
+    """
+    own = view.facts.own
+    if own is None or own.name or view.facts.members != (own,) or view.facts.configuration_index != 1:
+        return
+    hosts = dict.fromkeys(split(caller)[0] for caller in process.callers)
+    if remote := [host for host in hosts if host not in own.hosts and not is_loopback(host)]:
+        yield Step(
+            f"{server(name)} has no other member, but has clients on {listed(remote[:_MAX_HOSTS])}",
+            "if those were members, it has lost its log, so run `sudo raft-dissect disk` on them before any change",
+        )
 
 
 def _raft_histories(facts: ClusterFacts, view: HostView, process: ServerProcess) -> dict[ServerName, PeerHistory]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.hosts import has_leader, is_blocked, is_uncontacted, lacks_address, voters_of
+from raft_dissect.cluster.state.hosts import has_leader, is_blocked, is_hung, is_uncontacted, lacks_address, voters_of
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.probes import certificate_faults, peer_faults
 from raft_dissect.diagnosis.words import SAFE_RESTART, listed, quorum_impact, server, servers
@@ -226,6 +226,9 @@ def _process(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
         suspect = "its disk and its file system" if process.stalled_on == ("I/O",) else "the load of its host"
         advice = Advice(f"check {suspect}, and the limits of its service")
         yield _finding("process_stalled", name, text, advice)
+    elif is_hung(facts, view):
+        text = Description("is hung", "its database thread accepts no local connection, and sends no Raft message")
+        yield _finding("process_stalled", name, text, Advice("check its log, its disk and its load"))
     if process.is_out_of_files:
         text = Description(
             "is out of file descriptors", f"{process.open_files:,} of {process.max_open_files:,} are open"

@@ -167,12 +167,14 @@ def _process(pid: int, folder: str | None, facts: HostFacts, *, has_api: bool) -
     process = inspect_process(pid, folder)
     api_peers = [member.address for member in facts.members if has_api and member != facts.own]
     is_stalled = process.is_paused or process.stalled_on  # that explains waiting connections
+    waiting = {} if is_stalled else unaccepted_connections(pid)
     return process._replace(
         snapshot_bytes=recent_snapshot_bytes(folder) if folder else 0,
         snapshots=snapshot_times(folder) if folder else None,
         log_fault=log_fault(pid, folder),
         unacknowledging=unacknowledging_hosts(pid),
-        unaccepted=0 if is_stalled else unaccepted_connections(pid),
+        unaccepted=sum(waiting.values()),
+        is_loop_blocked=any(path.startswith("@") for path in waiting),
         listen_queue=0 if is_stalled or not facts.own else stuck_listen_queue(pid, split(facts.own.address)[1]),
         is_socket_deleted=is_socket_deleted(pid),
         has_proxy=bool(api_peers) and has_proxy_for(pid, filter(is_place, api_peers)),
@@ -300,7 +302,7 @@ def _with_members(directory: Directory, listed: tuple[Member, ...]) -> HostFacts
     configuration = stored_configuration(folder)
     in_list = own and _entry(own, listed)
     if configuration is None:
-        return HostFacts(listed, own=in_list)
+        return HostFacts(listed, own=in_list or (own if listed else None))
     logged = tuple(_completed(member, listed) for member in configuration.members)
     in_log = own and _entry(own, logged)
     is_idle = own is not None and all(member.id for member in listed) and (in_list is None or in_list.role == "spare")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import time
+from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -37,10 +38,10 @@ def unacknowledging_hosts(pid: int) -> tuple[str, ...]:
     return tuple(sorted(hosts)[:_MAX_HOSTS])
 
 
-def unaccepted_connections(pid: int) -> int:
-    """Return how many connections waited at the process's UNIX sockets throughout a second. Raises OSError.
+def unaccepted_connections(pid: int) -> Counter[str]:
+    """Count the connections that waited at each UNIX socket of the process throughout a second. Raises OSError.
 
-    The kernel lists only those of clients in the same network namespace.
+    The kernel lists only those of clients in the same network namespace. An abstract name begins with `@`.
     """
     owned, least = {*descriptor_targets(pid)}, None
     for _ in range(_ACCEPT_SAMPLES):
@@ -49,11 +50,11 @@ def unaccepted_connections(pid: int) -> int:
         # Servers in containers can have the same path.
         foreign = [row[7:] for row in listeners if f"socket:[{row[6]}]" not in owned]
         paths = [row[7:] for row in listeners if row[7:] not in foreign]
-        waiting = sum(row[6] == "0" and row[7:] in paths for row in named)  # accept() assigns the inode
-        if not (least := min(waiting, least or waiting)):
+        waiting = Counter(row[7] for row in named if row[6] == "0" and row[7:] in paths)  # accept() assigns the inode
+        if not (least := waiting & (least or waiting)):
             break
         time.sleep(_SAMPLE_SECONDS)
-    return least or 0
+    return least or Counter()
 
 
 def stuck_listen_queue(pid: int, port: str) -> int:

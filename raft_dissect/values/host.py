@@ -164,6 +164,8 @@ class ServerProcess(NamedTuple):
     snapshots: SnapshotTimes | None = None
     histories: tuple[PeerHistory, ...] = ()
     """For the first few peers that may replicate the log."""
+    is_loop_blocked: bool = False
+    """Whether some of `unaccepted` wait at an abstract socket, which dqlite's own event loop serves."""
 
     @property
     def is_out_of_files(self) -> bool:

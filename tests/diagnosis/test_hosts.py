@@ -510,6 +510,38 @@ def test_probes_are_suggested_for_a_voter_whose_fault_may_be_the_network(name, i
     assert (found.state, "add --probe" in found.next_step) == ("degraded", is_suggested)
 
 
+_BLOCKED = RUNNING._replace(unaccepted=3, is_loop_blocked=True)
+
+
+@pytest.mark.parametrize(
+    ("facts", "packets", "is_hung"),
+    [
+        pytest.param(host(2, process=_BLOCKED), (), True, id="silent voter"),
+        pytest.param(host(2, process=_BLOCKED), FOLLOWING, False, id="it has sent messages"),
+        pytest.param(host(2, process=_BLOCKED._replace(is_loop_blocked=False)), (), False, id="only API clients wait"),
+        pytest.param(host(2, process=_BLOCKED._replace(started_ns=START + 5 * SECOND)), (), False, id="starting"),
+        pytest.param(host(1, ("voter",), process=_BLOCKED), (), False, id="sole voter in a long statement"),
+    ],
+)
+def test_a_blocked_event_loop_is_a_hang_if_raft_is_silent_too(capture, facts, packets, is_hung):
+    assert ("is hung" in run("health", capture(facts, packets)).out) == is_hung
+
+
+@pytest.mark.parametrize(
+    ("name", "index", "caller", "is_named"),
+    [
+        pytest.param(None, 1, "10.0.0.2:40000", True, id="remote client"),
+        pytest.param(None, 1, "10.0.0.1:40000", False, id="own application"),
+        pytest.param(None, 9, "10.0.0.2:40000", False, id="the others were removed"),
+        pytest.param("node1", 1, "10.0.0.2:40000", False, id="client of LXD's API"),
+    ],
+)
+def test_a_new_cluster_of_one_with_remote_clients_may_have_lost_its_log(capture, name, index, caller, is_named):
+    own = Member(address(1), "voter", 1, name)
+    facts = host(1, members=(own,), own=own, configuration_index=index, process=RUNNING._replace(callers=(caller,)))
+    assert ("it has lost its log" in run("health", capture(facts)).out) == is_named
+
+
 def test_a_route_that_works_for_another_peer_is_not_mentioned(capture):
     facts = host(1, probes={3: "timeout"}, diverted=(address(2), address(3)))
     assert "overlapping" not in run("health", capture(facts, FOLLOWING)).out

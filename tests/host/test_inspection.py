@@ -80,6 +80,14 @@ def test_a_member_file_must_list_a_voter(tmp_path, monkeypatch, role, unusable):
     assert facts.unusable_file == unusable
 
 
+def test_a_server_without_a_log_is_identified_although_its_member_list_lacks_it(tmp_path):
+    first, _, third = members("voter", "voter", "voter")
+    (tmp_path / "info.yaml").write_text(as_yaml(third).replace("\n  ", "\n"))
+    (tmp_path / "cluster.yaml").write_text(f"- {as_yaml(first)}")
+    facts, _ = next(inspections(Target(folder=str(tmp_path))))
+    assert (facts.members, facts.own.address) == ((first,), third.address)
+
+
 def test_a_joining_server_is_not_taken_for_the_member_that_has_its_id(tmp_path):
     (tmp_path / "join").touch()
     (tmp_path / "info.yaml").write_text("Address: 127.0.0.2:9000\nID: 3\n")

@@ -26,12 +26,12 @@ print(*hosts)
 
 def test_a_connection_waits_until_it_is_accepted():
     with socket.socket(socket.AF_UNIX) as listener, socket.socket(socket.AF_UNIX) as client:
-        listener.bind(f"\0queues {os.getpid()}")
+        listener.bind(f"\0queues-{os.getpid()}")
         listener.listen()
         client.connect(listener.getsockname())
-        assert unaccepted_connections(os.getpid()) == 1
+        assert unaccepted_connections(os.getpid()) == {f"@queues-{os.getpid()}": 1}
         with listener.accept()[0]:
-            assert unaccepted_connections(os.getpid()) == 0
+            assert not unaccepted_connections(os.getpid())
 
 
 def test_a_tcp_connection_stays_in_the_listen_queue_of_its_port_until_it_is_accepted():

@@ -154,11 +154,23 @@ def is_blocked(facts: ClusterFacts, view: HostView) -> bool:
     process = view.facts.process
     if process is None or process.is_out_of_files or not (view.attempts.failing and view.accepts_connections):
         return False
-    is_hung = view.own_probe == "stalled"
+    is_stalled = view.own_probe == "stalled"
     is_settled = view.place.time_ns - process.started_ns >= facts.timing.reconnect_ns
     # A member that works with its leader is not the reason for a timeout, but only its own host can send a reset.
     is_working = process.is_contacted and has_leader(facts, view) and not view.attempts.is_resetting
-    return is_settled and not is_hung and not is_working
+    return is_settled and not is_stalled and not is_working
+
+
+def is_hung(facts: ClusterFacts, view: HostView) -> bool:
+    """Whether a server's event loop is blocked, and has owed Raft messages for longer than a statement usually takes.
+
+    A process that lacks descriptors cannot accept either, and one that has just started may be loading its log.
+    """
+    process = view.facts.process
+    if view.server is None or process is None or not process.is_loop_blocked or process.is_out_of_files:
+        return False
+    is_due = view.young_seconds is None and view.place.time_ns - view.first.time_ns >= facts.timing.hung_ns
+    return is_due and facts.last_seen(view.server) is None and not (view.is_spare or view.is_sole_voter)
 
 
 def is_confined(facts: ClusterFacts, view: HostView) -> bool:
