@@ -32,7 +32,8 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     if view.server is None or process is None:
         return
     name = server(view.server)
-    yield from _former_members(view, view.server, process)
+    if facts.current_leader is not None and facts.current_leader.leader == view.server:
+        yield from _former_members(view, view.server, process)
     yield from stuck_connections(view, named)
     yield from _aborted_handshakes(view, view.server, named)
     if not named:  # a known fault explains retransmissions, and the promotion of another member

@@ -126,7 +126,8 @@ def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
 
 def slow_path(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:
     """Return the first path with a high round-trip time. It can explain slow writes, lag and missed heartbeats."""
-    parts: list[Finding | Effect] = [*findings, *(effect for finding in findings for effect in finding.effects)]
+    causes = (finding for finding in findings if not _is_about_catch_up(finding))  # a transfer fills queues itself
+    parts: list[Finding | Effect] = [*findings, *(effect for finding in causes for effect in finding.effects)]
     slow = filter(_is_slow_path, parts)
     captured = (Step(joined("", (found.summary, " (", found.detail, ")")), found.action) for found in slow)
     return [*captured, *(hint for view in facts.hosts for hint in slow_peers(view))][:1]

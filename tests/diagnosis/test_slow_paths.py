@@ -79,3 +79,10 @@ def test_a_router_that_keeps_reporting_large_packets_is_named(mtu, words):
     packets = [error._replace(time_ns=START + n * 1000 * MILLISECOND) for n, error in enumerate(errors, 1)]
     findings = analyze(sorted([*LEADING, *packets], key=lambda packet: packet.time_ns)).findings
     assert [words in finding.advice for finding in findings if finding.kind == "large_packets_lost"] == [True]
+
+
+def test_the_queue_behind_resent_entries_is_not_offered_as_their_cause():
+    """The follower's disk is read-only, so the leader keeps resending its entries."""
+    found = run("health", str(TEST_DATA / "drills/5153-go-tls-3-disk-read-only-follower/at1.wire.late.pcap.xz")).out
+    assert "is not up to date" in found
+    assert "round-trip" not in found
