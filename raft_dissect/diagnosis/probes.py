@@ -117,14 +117,14 @@ def _black_holes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     peers, mtu = [*mtus], min(mtus.values())
     text = Description(
         f"full-sized packets from {_origin(view)} to {servers(peers)} are lost",
-        "small ones arrive, so heartbeats pass and entries do not",
+        "small ones arrive",
     )
     advice = Advice(
         f"check whether the path (VPN, VXLAN, bridge, jumbo frames) supports an MTU of {mtu}",
         f"To find the size that passes, run {FULL_SIZED_PING}.",
     )
-    is_affected = view.server is not None and not mtus.keys().isdisjoint(voters_of(facts))
-    yield _warning("mtu_black_hole", [*peers, *filter(None, [view.server] * is_affected)], text, advice)
+    own = [] if view.server is None or mtus.keys().isdisjoint(voters_of(facts)) else [view.server]
+    yield _warning("mtu_black_hole", [*peers, *own], text, advice)
 
 
 def _is_own_fault(facts: ClusterFacts, view: HostView) -> bool:
@@ -223,8 +223,6 @@ def _silent_standbys(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
 
     Probes send large packets in one direction only, so the path may still lose those with entries.
     """
-    if any(probe.failing_mtu for _, probe in view.probes):
-        return
     leader, end_ns = health(facts).leader, (facts.end or view.place).time_ns
     behind = {backlog.follower for backlog in facts.backlogs}
     for name, member in facts.listed:
