@@ -223,7 +223,7 @@ class Analysis:
         self._resolve_names(stream)
         servers.learn(message)
         sender, receiver = servers.sender(stream), servers.receiver(stream)
-        servers.mark_open(stream)
+        servers.mark_open(stream, message.first)
         self.paths.stream(stream, message.first)
         direction = sender, receiver, self.flows.of(message, sender, receiver)
         if stream.handshake is not None and receiver.id is not None:

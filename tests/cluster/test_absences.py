@@ -23,7 +23,7 @@ from tests.support.build.heartbeats import beat, ms
 from tests.support.build.notices import arp, icmp
 from tests.support.build.packets import ACK, RST, Address, Connection
 from tests.support.build.scenarios import scenario
-from tests.support.build.scripts import Script, address
+from tests.support.build.scripts import STANDBY, VOTER, Script, address, change
 from tests.support.build.tcp_fields import numbered, windowed
 from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
 from tests.support.drive.command import run
@@ -38,6 +38,22 @@ def test_a_server_whose_host_refuses_connections_is_down_until_it_reconnects() -
     script = without_server_2(beat(Script(), 0, 1000, 2, 3).at(1000).kill(2), 1000, 6000)
     beat(script, 6000, 7000, 2, 3)
     assert missing(facts(script, *refused(1500, 2500, 3500, 4500))) == [(2, "down", 1000, 6000)]
+
+
+@pytest.mark.parametrize(
+    ("others", "term", "expected"),
+    [(VOTER, 2, []), (VOTER, 3, [(1, "down")]), (STANDBY, 2, [(1, "down")])],
+    ids=["same term", "new term", "sole voter"],
+)
+def test_a_leader_that_continues_its_term_has_not_restarted(others: int, term: int, expected: list[object]) -> None:
+    """A firewall resets its connections for a moment. After a restart, only a sole voter needs no election."""
+    script = Script().append(1, 2, 2, (1, 1), change(2, {1: VOTER, 2: others, 3: others})).result(2, 1, 2, 2)
+    for time in (*range(100, 1000, 100), *range(1500, 4000, 100)):
+        now = 2 if time < 1000 else term
+        script.at(time).append(1, 2, now, (2, 2)).append(1, 3, now, (2, 2)).result(2, 1, now, 2).result(3, 1, now, 2)
+        if time == 900:
+            script.at(1000).kill(1)
+    assert [found[:2] for found in missing(facts(script, *refused(1100, 1200, 1300, by=1, to=2)))] == expected
 
 
 def test_two_crashes_are_separate_outages() -> None:

@@ -351,6 +351,14 @@ def test_server_with_an_open_incoming_connection_has_not_restarted() -> None:
     assert restarts(script.at(700).result(3, 1, 2, 1).facts()) == []
 
 
+def test_an_incoming_connection_from_before_the_capture_rules_out_a_restart_too() -> None:
+    script = Processes(handshakes=False)
+    for time in range(0, 5000, 500):  # a connection without a handshake is recognized only after several messages
+        script.at(time).append(1, 3, 2, (1, 1)).with_handshakes().result(3, 1, 2, 1)
+    script.close(3, 1)
+    assert restarts(script.at(5000).append(1, 3, 2, (1, 1)).result(3, 1, 2, 1).facts()) == []
+
+
 def test_connection_requested_before_the_exit_is_no_restart() -> None:
     """It sent the SYN at 300 ms and exited at 400 ms. The handshake follows when the connection is accepted."""
     script = processes()

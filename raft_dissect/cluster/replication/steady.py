@@ -79,7 +79,7 @@ class SteadyState:
         if steady is None:
             return False
         self._streams[message.stream] = steady
-        servers.mark_open(message.stream)
+        servers.mark_open(message.stream, message.first)
         self._trackers.paths.stream(message.stream, message.first)
         return True
 

@@ -267,10 +267,10 @@ class Servers:
             server.handshake = stream.handshake.kind
         return self._remember(stream, True, server)
 
-    def mark_open(self, stream: Stream) -> None:
+    def mark_open(self, stream: Stream, place: Place) -> None:
         """Record that a stream carried a message, and so is open even if its start was not captured."""
         if stream.handshake is None:
-            self.restarts.mark_open(stream, self.sender(stream))
+            self.restarts.mark_open(stream, self.sender(stream), self.receiver(stream), place)
 
     def receiver(self, stream: Stream) -> Server:
         known = self._receivers.get(stream.number)

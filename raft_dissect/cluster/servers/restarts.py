@@ -66,9 +66,11 @@ class Restarts:
         self._ended: dict[int, Place] = {}
         """The first FIN or RST of each half-closed stream, by stream number."""
 
-    def mark_open(self, stream: Stream, sender: Server) -> None:
-        """Record that a server has an open connection, whose start may not have been captured."""
+    def mark_open(self, stream: Stream, sender: Server, receiver: Server, place: Place) -> None:
+        """Record that two servers have an open connection at a packet. Its start may not have been captured."""
         self._of(sender).open.add(stream.number)
+        if stream.number not in self._ended:
+            self._of(receiver).taken.setdefault(stream.number, place)
 
     def is_connected(self, server: Server) -> bool:
         """Whether a connection that a server opened has not been closed or reset by either side."""

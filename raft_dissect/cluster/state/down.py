@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.causes import Episode, attempts
+from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.sessions import between_refusals, with_unseen_exits
 from raft_dissect.cluster.timing import SLOWEST, timing
 from raft_dissect.util.addresses import is_loopback
@@ -43,7 +44,18 @@ def stopped(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns:
         if not any(known.overlaps(episode.begun, episode.ended or evidence.end) for known in exits)
         and (traced is None or episode.begun < traced.place)
     ]
+    inferred = [found.observing("raft answered") if _kept_leading(found, facts) else found for found in inferred]
     return with_unseen_exits(sorted([*exits, *inferred], key=lambda episode: episode.begun), evidence)
+
+
+def _kept_leading(episode: Episode, facts: ClusterFacts) -> bool:
+    """Whether a server led the same term before and after an outage. Only a sole voter does so after a restart."""
+    before = facts.leader_at(episode.begun) if episode.ended and not facts.estimated else None
+    if before is None or before.leader != episode.server or before.first >= episode.begun:
+        return False
+    members, resumed_ns = quorum(facts, episode.begun), (episode.ended or episode.begun).time_ns
+    is_resumed = before.last.time_ns > resumed_ns + thresholds.IN_FLIGHT_NS
+    return is_resumed and members.is_known and len(members.voters) > 1
 
 
 def closed_port(name: ServerName, evidence: Evidence) -> Place | None:
