@@ -307,7 +307,8 @@ def _probed_quorum(facts: ClusterFacts, view: HostView) -> Step | None:
         failed |= {absence.server for absence in facts.absences if absence.kind == "hung" and absence.is_current}
         is_lost = voters and len(voters - failed) < majority(len(voters))
         return Step("too few voters respond, so quorum is probably lost", "") if is_lost else None
-    if not view.probes or view.facts.address_instead or has_responding_quorum(facts, view):
+    is_alone = all(name == view.server for name, _ in view.probes)
+    if is_alone or view.facts.address_instead or has_responding_quorum(facts, view):
         return None
     if reaches_a_peer(view):
         return Step("too few of its last known voters respond, so quorum is probably lost", "") if voters else None

@@ -202,7 +202,12 @@ def sole_leader(facts: ClusterFacts, view: HostView) -> ServerName | None:
 
 
 def has_no_quorum(facts: ClusterFacts, view: HostView) -> bool:
-    """Whether too few voters run. The roles that a stopped server has stored may have changed since."""
+    """Whether too few voters run. The roles that a stopped server has stored may have changed since.
+
+    After a forced recovery, the members that it has dropped may still form a quorum.
+    """
+    if view.facts.is_reconfigured:
+        return False
     voters = {*voters_of(facts)}
     down = {
         absence.server
