@@ -2,6 +2,9 @@
 
 import pytest
 
+from raft_dissect.api import analyze
+from raft_dissect.results.condition import conditions
+from tests.support.build.scripts import Script
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
@@ -115,3 +118,17 @@ def test_an_anonymized_capture_keeps_what_the_host_showed(tmp_path, name, expect
     run("anonymize", str(TEST_DATA / f"services/{name}.pcapng.xz"), str(shared))
     assert expected in run("health", str(shared)).out
     assert b"10.77.0." not in shared.read_bytes()
+
+
+def test_a_follower_that_times_out_between_heartbeats_is_not_unresponsive():
+    """Server 3 responds to every heartbeat, and requests pre-votes every 100 ms in between."""
+    script = Script()
+    for time in range(0, 10_000, 100):
+        if time % 500 == 0:
+            script.at(time).append(1, 2, 2, (1, 1)).append(1, 3, 2, (1, 1)).result(2, 1, 2, 1).result(3, 1, 2, 1)
+        script.at(time + 50).request_vote(3, 1, 3, pre=1).vote(1, 3, 2, 0, pre=1)
+    report = analyze(script.packets())
+    assert [(finding.kind, "network latency setting" in finding.advice) for finding in report.findings] == [
+        ("vain_candidate", True)
+    ]
+    assert conditions(report)[0].state == "healthy"

@@ -105,6 +105,8 @@ def _of_series(
     until_ns = last.time_ns if following or is_overdue else end_ns
     if until_ns - first.time_ns < hung_ns or _was_following(name, rounds, evidence):
         return None
+    if _kept_responding(name, leader.leader, rounds, facts, evidence):
+        return None
     return episode._replace(ended=following, unwatched=last if is_overdue else None)
 
 
@@ -202,6 +204,21 @@ def _was_following(name: ServerName, rounds: Sequence[Place], evidence: Evidence
     # With a short election timeout, the requests alone are as frequent as a follower's responses.
     are_rare = last.time_ns - first.time_ns > len(rounds) * timers.pause_ns or len(rounds) == 1
     return steady is not None and steady < last and are_rare
+
+
+def _kept_responding(
+    name: ServerName, leader: ServerName, rounds: Sequence[Place], facts: ClusterFacts, evidence: Evidence
+) -> bool:
+    """Whether messages kept flowing both ways between a server's rounds, and no readable request went unanswered."""
+    first, last = rounds[0], rounds[-1]
+    if facts.estimated or evidence.has_drops or len(rounds) < thresholds.MIN_REFUSALS:
+        return False
+    silences = (silence for silence in facts.silences if silence.follower == name and silence.place <= last)
+    if any(silence.ended is None or silence.ended > first for silence in silences):
+        return False
+    flows = evidence.raft_from(leader, name), evidence.raft_from(name, leader)
+    period = first.time_ns + thresholds.IN_FLIGHT_NS, last.time_ns - thresholds.IN_FLIGHT_NS
+    return all(flow.first_gap(*period) is None for flow in flows)
 
 
 def _has_taken_part(name: ServerName, until: Place, facts: ClusterFacts, evidence: Evidence) -> bool:

@@ -131,7 +131,19 @@ def follows(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
         return False  # no heartbeat reaches it, and in TLS its first request can look like a response
     if _is_retransmitted_to(facts, name, leader, seen):
         return False  # with slow timers, TCP shows this long before a response is overdue
-    return not _is_campaigning(facts, name, leader)
+    return not _is_campaigning(facts, name, leader) or answers_heartbeats(facts, name, leader.leader)
+
+
+def answers_heartbeats(facts: ClusterFacts, name: ServerName, leader: ServerName) -> bool:
+    """Whether a server has responded to all of a leader's readable requests, from before its first vote request on."""
+    rounds = [election.place.time_ns for election in facts.elections if election.candidate == name]
+    slack_ns = facts.timing.pause_ns
+    return bool(rounds) and any(
+        pair.place.time_ns - slack_ns <= rounds[0] and rounds[-1] <= pair.last.time_ns + slack_ns
+        for pair in facts.replication
+        if (pair.leader, pair.follower) == (leader, name) and pair.answered and not pair.unanswered
+        if pair.heartbeat_seconds is not None and pair.heartbeat_seconds.max * 1e9 <= slack_ns
+    )
 
 
 def _is_campaigning(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
