@@ -211,7 +211,7 @@ def _filtered(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str,
     check = Advice(
         f"check the firewalls and the network {link}", "A hung process with a full listen backlog looks the same."
     )
-    return "firewall", text, _open_the_port(faults) if is_proven else check
+    return "firewall", text, _open_the_port(faults) if is_proven and span.is_ongoing else check
 
 
 def _mtu(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:

@@ -169,7 +169,7 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
         summary = f"{_origin(view)} gets no response from {servers(failed)}, and another host may have its address"
         advice = Advice(f"find the MAC addresses {listed(rival.macs)} with `ip link`")
         return _warning("probe_failed", [view.server], Description(summary), advice)
-    if found.leader is None and len({*voters} - {*failed}) < majority(len(voters)):
+    if found.leader is None and len({*voters} - {*failed} | _respondents(facts, view)) < majority(len(voters)):
         otherwise = "only this member is cut off" if len(failed) == len(peers) else "the network is partitioned"
         doubt = "" if found.state == "no_leader" else f" unless {otherwise}"
         summary = f"{_origin(view)} gets no response from {servers(failed)}, so quorum is lost{doubt}"
@@ -181,6 +181,14 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
     summary = f"{_origin(view)} cannot connect to any other member"
     text = Description(summary, f"the probes of {servers(unreached)} failed")
     return _warning("probe_failed", [view.server], text, Advice("check its own link and firewall, and then the others"))
+
+
+def _respondents(facts: ClusterFacts, view: HostView) -> set[ServerName]:
+    """Return the voters that responded to a host's latest vote request, on connections that still work."""
+    latest = next((election for election in reversed(facts.elections) if election.candidate == view.server), None)
+    if latest is None or view.place.time_ns - latest.place.time_ns > facts.timing.campaign_ns:
+        return set()
+    return {*latest.granted, *(refusal.voter for refusal in latest.refused)}
 
 
 def _failed_probe(facts: ClusterFacts, view: HostView, name: ServerName, probe: Probe) -> Finding:

@@ -73,3 +73,17 @@ def test_syns_that_are_answered_but_repeated_show_a_fault_of_the_opposite_direct
     assert found.startswith("healthy: ")
     assert "server 10.77.0.4 is cut off" in found
     assert "server 10.77.0.3 cannot be reached" not in found
+
+
+def test_a_port_that_accepts_connections_again_need_not_be_opened():
+    """The switch drops half of this member's flows, as a bond with a dead link does. The next attempt succeeds."""
+    found = line("dead-bond-link")
+    assert "check the firewalls and the network from server 10.77.0.1 to server 10.77.0.2" in found
+    assert "open the port" not in found
+
+
+def test_failed_probes_suggest_no_lost_quorum_while_a_voter_responds_to_vote_requests():
+    """The same fault drops both probes. Server 10.77.0.2 leads throughout."""
+    found = line("dead-bond-link.probed")
+    assert "server 10.77.0.1 cannot connect to any other member; check its own link" in found
+    assert "quorum" not in found
