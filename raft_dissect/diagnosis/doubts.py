@@ -15,6 +15,7 @@ from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import seconds_between, server, servers
+from raft_dissect.observed.client_activity import LONG_NS
 from raft_dissect.util.references import joined
 from raft_dissect.util.units import counted, duration
 
@@ -105,6 +106,8 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
             return mismatch
         if view.server in (follower, *voters_of(facts)) and (young := recent_start(view)) is not None:
             return young
+        if view.server == leader and (poor := _poor_paths(facts, view, members)) is not None:
+            return poor
     # While the roles are unknown, any server that the leader tries may be a voter.
     tried = () if members.is_known else (failure.receiver for failure in facts.unreached if failure.sender == leader)
     watched = dict.fromkeys((*members.voters, *tried, follower))
@@ -114,6 +117,22 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     return Step(
         f"{servers(unstable)} restarted or disconnected moments ago",
         f"check the log of {servers(unstable)}, unless a restart was planned; capture for longer",
+    )
+
+
+def _poor_paths(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | None:
+    """Return the doubt about voters whose statements hardly reach the leader, even if their responses still do.
+
+    A transaction takes several round trips, and the leader cannot see a client's timeout.
+    """
+    slow = (name for name, seconds in view.slow_peers if seconds * 1e9 >= max(LONG_NS, facts.timing.heartbeat_ns))
+    poor = {*slow, *view.unacknowledging}
+    names = [name for name in members.voters if name in poor]
+    if not names:
+        return None
+    return Step(
+        f"its path to {servers(names)} is so slow or lossy that writes may fail there",
+        f"run `health` on {servers(names)}",
     )
 
 

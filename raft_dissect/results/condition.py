@@ -14,7 +14,7 @@ from raft_dissect.cluster.state.hosts import (
 )
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
-from raft_dissect.cluster.state.writes import current_slow_stores
+from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.doubts import first_doubt, unexplained_delay
 from raft_dissect.diagnosis.findings import Step
@@ -265,7 +265,11 @@ def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool
         returned = just_back(facts, findings) if facts.hosts else ()
         steps = *slow_path(facts, findings), unexplained_delay(facts, findings), unaccounted_members(facts), *returned
         return [step.text for step in steps if step]
-    return [*_slow_followers(facts), *clues(facts, findings), *(step.text for step in just_back(facts, findings))]
+    return [
+        *_slow_followers(facts, findings),
+        *clues(facts, findings),
+        *(step.text for step in just_back(facts, findings)),
+    ]
 
 
 def _unheard(facts: ClusterFacts, found: Health, findings: Sequence[Finding]) -> list[str]:
@@ -276,12 +280,13 @@ def _unheard(facts: ClusterFacts, found: Health, findings: Sequence[Finding]) ->
     return [f"no Raft response was seen from {servers(names)}"] if names and is_at_leader else []
 
 
-def _slow_followers(facts: ClusterFacts) -> list[str]:
+def _slow_followers(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
     """Name the followers that are repeatedly slow. Commits do not wait for them until another voter fails."""
+    is_path_named = bool(slow_path(facts, findings))
     return [
         Step(f"{server(name)} takes {duration(run.mean_seconds)} per write", "check its disk, load and network").text
         for name, run in current_slow_stores(facts).items()
-        if run.is_repeated
+        if run.is_repeated and not (is_path_named and is_queueing(facts, run.leader, name))
     ]
 
 

@@ -16,11 +16,11 @@ def line(name):
     return run("health", str(TEST_DATA / f"services/{name}.pcapng.xz")).out
 
 
-def test_a_saturated_uplink_is_named_and_no_follower_is_called_hung():
+def test_a_saturated_uplink_is_named_and_no_follower_is_blamed():
     """A backup keeps 1.5 s of packets in the queue of the leader, 10.77.0.1."""
     found = line("saturated-uplink")
     assert "packets queue up on the host of server 10.77.0.1" in found
-    assert "hung" not in found
+    assert [words for words in ("hung", "unresponsive", "its disk") if words in found] == []
 
 
 def test_a_host_whose_paths_are_all_slow_reports_no_outage_of_a_peer():
@@ -46,6 +46,19 @@ def test_the_kernel_shows_a_slow_path_that_the_capture_has_not_measured(tmp_path
     found = run("health", write_inspected(tmp_path, host(2, process=process), FOLLOWING)).out
     assert ("TCP round-trip time from server node2 to server node1 is" in found) == is_named
     assert ("no fault found" in found) != is_named
+
+
+@pytest.mark.parametrize(
+    ("peer", "milliseconds", "is_stuck", "state"),
+    [(3, 1500, False, "unknown"), (3, 0, True, "unknown"), (3, 600, False, "healthy"), (4, 1500, True, "healthy")],
+    ids=["slow", "stuck", "distant", "stand-by"],
+)
+def test_a_leader_is_not_healthy_while_its_path_to_a_voter_hardly_works(tmp_path, peer, milliseconds, is_stuck, state):
+    histories = (PeerHistory(address(peer), 600_000, 1000, 0, milliseconds),)
+    process = RUNNING._replace(histories=histories, unacknowledging=(f"10.0.0.{peer}",) * is_stuck)
+    found = run("health", write_inspected(tmp_path, host(1, (*THREE, "standby"), process=process), LEADING)).out
+    assert found.startswith(state)
+    assert ("run `health` on server node3" in found) == (state == "unknown")
 
 
 def test_a_lagging_follower_still_names_its_stuck_connection_to_another_member():

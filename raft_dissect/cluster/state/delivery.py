@@ -63,8 +63,8 @@ class Delivery:
         if not evidence.packets(self._name).within(due_ns, max(due_ns + thresholds.IN_FLIGHT_NS, last_ns)):
             return episode
         if self._may_be_in_transit(begun, until):
-            is_own = any(len(view.slow_peers) > 1 and view.server != self._name for view in self._facts.hosts)
-            return episode.observing("host answered", *attempts("observer unreachable") if is_own else ())
+            outcomes = attempts("observer unreachable") if self._is_delayed_by_observer() else ()
+            return episode.observing("host answered", *outcomes)
         is_delivered = is_stalled or (self._receives(begun, ended) and not self._may_be_in_backoff(begun, until))
         is_due = is_delivered and not is_starting and not self._may_have_backlog(begun, until)
         return episode.observing("host answered", "link answered") if is_due else episode.observing("host answered")
@@ -123,6 +123,15 @@ class Delivery:
         kernels = (seconds for view in self._facts.hosts for _, seconds in view.slow_peers)
         slowest = max((*(found.p50 for found in spreads), *kernels), default=0)
         return until.time_ns - begun.time_ns < _ROUND_TRIPS * slowest * SECOND_NS
+
+    def _is_delayed_by_observer(self) -> bool:
+        """Whether another server's host has slow paths to several peers, or holds its own ACKs in a queue."""
+        views = [view for view in self._facts.hosts if view.server != self._name]
+        if any(len(view.slow_peers) > 1 for view in views):
+            return True
+        own = views[0].server if views and len(self._facts.hosts) == 1 else None
+        measured = None if own is None else self._evidence.round_trips(self._name, own)
+        return measured is not None and measured.p50 >= thresholds.QUEUED_SECONDS
 
     def _was_up_to_date(self, term: int) -> bool:
         """Whether the server voted for the leader of a term, and rejected none of its entries."""
