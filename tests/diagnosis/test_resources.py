@@ -183,3 +183,15 @@ def test_a_follower_whose_log_makes_it_the_only_voter_is_not_healthy():
     """The first member restarted with an empty directory, so it has its old id and a new configuration."""
     said = line("unmounted-directory")
     assert said.startswith("unknown: server 10.88.0.11 follows the leader, server 10.88.0.12, but its own log makes it")
+
+
+def test_a_starved_leader_does_not_suspect_the_disk_of_a_follower():
+    """A quota gives 10.77.0.2 0.2 % of a CPU, so it reads the responses late."""
+    assert "check the disk and the load of server 10.77.0.2;" in line("starved-leader.slow-writes")
+
+
+def test_a_follower_is_not_lagging_in_the_first_millisecond_of_a_term():
+    """The starved leader has just been replaced. 10.77.0.3 lacks one entry, and the check ends at its rejection."""
+    found = line("starved-leader.replaced")
+    assert "server 10.77.0.2 does not respond" in found
+    assert "10.77.0.3" not in found

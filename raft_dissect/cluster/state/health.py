@@ -197,7 +197,10 @@ def is_behind(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool
         for catch_up in facts.catch_ups
         if (catch_up.leader, catch_up.follower) == pair and catch_up.term == leader.term
     ]
-    if refused and refused[-1].finished is None and (not refused[-1].unread or _still_rejects(facts, name)):
+    # A follower that lacks only the last entry rejects a new leader's first request too. A check ends at an election.
+    is_early = bool(facts.hosts) and (facts.end or leader.last).time_ns - leader.first.time_ns < IN_FLIGHT_NS
+    is_unfinished = refused and refused[-1].finished is None and not is_early
+    if is_unfinished and (not refused[-1].unread or _still_rejects(facts, name)):
         return True
     return any(backlog.follower == name for backlog in facts.backlogs)
 
