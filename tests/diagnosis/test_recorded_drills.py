@@ -144,3 +144,8 @@ def test_the_tls_proxy_of_a_blocked_leader_does_not_end_its_hang(seed, view, sec
     (back,) = (event for event in diagnosed(seed, view).events if event["event"] == "server_back")
     begun, ended = (datetime.strptime(back[key][11:26], "%H:%M:%S.%f") for key in ("from", "ended"))
     assert (ended - begun).total_seconds() == pytest.approx(seconds, abs=1)
+
+
+def test_a_moved_server_that_sees_one_peer_claims_no_lost_quorum():
+    """The capture may be from either of the two. Server 3 leads throughout."""
+    assert "no_leader" not in [event.get("kind") for event in diagnosed(48831, "at1.wire.late").events]

@@ -233,7 +233,7 @@ def _others_kept_campaigning(facts: ClusterFacts, gap: Leaderless, evidence: Evi
 
 def _misaddressed(facts: ClusterFacts) -> list[Rebinding]:
     """Return the periods in which the observer had lost its address. A second MAC address alone does not show that."""
-    own = (found for found in facts.rebindings if facts.vantage in found.servers)
+    own = (found for found in facts.rebindings if found.servers & _observers(facts))
     return [found for found in own if found.is_proven or not found.is_taken]
 
 
