@@ -54,6 +54,8 @@ _DOUBTS = {
     "waited": "a recent statement waited for {}",
     "busy": "it is busy, and {} is too short to rule out slow statements",
     "snapshots": "{server} frequently takes {} to write a snapshot, which can stall writes",
+    "silent": "{server} sent no response for {}",
+    "unheard": "several voters sent no response for up to {}",
     "behind": "{server} has been lagging for at least {}",
 }
 """Maps each kind of `WriteDoubt` to its description."""
@@ -70,6 +72,8 @@ _CHECKS = {
     "stalling": "check the voters' I/O and CPU load, and the size and frequency of their snapshots",
     "queueing": "check its load, and find the slowest statements with `sql --top`, in a capture from `health --write`",
     "paused": "check the load of the members, and the network",
+    "silent": "check the load of {server}, and the network to it; capture for longer",
+    "unheard": "check the link of {server}, and the load of the members; capture for longer",
     "loss": "check the network for packet loss; capture for longer",
     "errors": "check the application's log, or list them with `sql`, in a capture from `health --write`",
     "stale": "check the daemon's log on {server}, unless `cluster.offline_threshold` is raised",

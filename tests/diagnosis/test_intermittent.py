@@ -55,6 +55,17 @@ def test_a_leader_that_keeps_pausing_is_in_doubt(tmp_path, starts, code):
     assert (done.code, "its heartbeats paused for up to 2.5 s" in done.out) == (code, code == 12)
 
 
+@pytest.mark.parametrize(
+    ("start", "followers", "words"),
+    [(15, (3,), "server node2 sent no response for 2.5 s"), (15, (4,), "several voters sent no"), (5, (3,), "healthy")],
+    ids=["one voter", "both", "settled"],
+)
+def test_a_voter_that_has_just_paused_leaves_the_state_in_doubt(tmp_path, start, followers, words):
+    """The leader keeps sending. Two seconds are too short for an absence, but a short check sees only one pause."""
+    done = _health(tmp_path, (start,), 2, 20, followers)
+    assert (done.code, words in done.out) == (0 if words == "healthy" else 12, True)
+
+
 def test_a_follower_does_not_take_its_own_outages_for_pauses_of_the_leader(tmp_path):
     script = Script()
     for second in (second for second in range(65) if second % 20 not in (5, 6)):

@@ -264,6 +264,8 @@ class WriteDoubt(NamedTuple):
         "busy",
         "waited",
         "snapshots",
+        "silent",
+        "unheard",
     ]
     seconds: float
     """How long a write took, how long it has been waiting, or how long writes have been failing.

@@ -63,6 +63,7 @@ def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
         _pauses(leader, facts, evidence),
         _released(leader, evidence),
         facts.write_doubt,
+        _silences(facts.current_leader, facts, evidence),
         _single_wait(facts.current_leader, facts, evidence),
         *(_busy(view, evidence) for view in facts.hosts),
     )
@@ -195,6 +196,27 @@ def _pauses(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> Writ
     # A follower sees the same pauses if its own link or process keeps failing.
     seconds = _longest_seconds(latest or (recurring(pauses, facts) if facts.vantage == leader else ()))
     return WriteDoubt("paused", seconds) if seconds else None
+
+
+def _silences(leadership: Leadership, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
+    """Return a doubt if a voter has just sent nothing at all for a second, although the leader awaited a response.
+
+    A short check shows only one of a series of pauses, each of which is too brief for a finding.
+    """
+    leader, end_ns = leadership.leader, evidence.end.time_ns
+    since_ns = max(leadership.first.time_ns, end_ns - thresholds.STABLE_NS)
+    least_ns = LONG_NS + network_seconds(leader, facts, evidence) * 1e9
+    longest: dict[ServerName, float] = {}
+    for name in (name for name in voters_of(facts) if facts.vantage == leader != name and is_sending(facts, name)):
+        for since, until in evidence.raft_from(name, leader).gaps(since_ns, end_ns):
+            silence = max(since or leadership.first, leadership.first).time_ns, (until or evidence.end).time_ns
+            asked = evidence.raft_from(leader, name).first_from(silence[0] + facts.timing.heartbeat_ns)
+            if asked and silence[1] - asked.time_ns >= least_ns and not evidence.drops.within(*silence):
+                longest[name] = max(longest.get(name, 0), _longest_seconds([silence]))
+    if not longest:
+        return None
+    name, *others = longest
+    return WriteDoubt("unheard", max(longest.values())) if others else WriteDoubt("silent", longest[name], name)
 
 
 def _losses(evidence: Evidence) -> WriteDoubt | None:
