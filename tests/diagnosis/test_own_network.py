@@ -87,3 +87,10 @@ def test_failed_probes_suggest_no_lost_quorum_while_a_voter_responds_to_vote_req
     found = line("dead-bond-link.probed")
     assert "server 10.77.0.1 cannot connect to any other member; check its own link" in found
     assert "quorum" not in found
+
+
+def test_a_leader_is_not_unreachable_while_another_voter_is_content_with_it():
+    """The switch drops the packets between node3 and the leader, node2. node1 refuses its vote, and requests none."""
+    found = line("leader-path-blocked")
+    assert "of server node3 first, then server node2" in found
+    assert "unreachable" not in found

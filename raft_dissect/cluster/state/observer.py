@@ -22,7 +22,7 @@ from raft_dissect.values import Place
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, Rebinding, ServerName, Silence
+    from raft_dissect.cluster.facts import ClusterFacts, Election, Rebinding, ServerName, Silence
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.causes import Episode
     from raft_dissect.cluster.state.links import Outage
@@ -278,6 +278,8 @@ class Observers:
         requests = (evidence.raft_from(observer, episode.server).last_until(until_ns) for observer in observers)
         tried = max((*(outage.last for outage in failing), *filter(None, requests)))
         tested = _while_failing(episode, tried, evidence)
+        if "host unanswered" in episode.attempts and any(self._is_outvoted(name, episode) for name in observers):
+            return episode  # the others still have a leader, so only the path from the observer is known to fail
         if any(self._is_reached(observer, episode, tested) for observer in observers) or (
             failing and "raft unanswered" not in episode.attempts and self._has_link(episode, failing, tested)
         ):
@@ -320,17 +322,27 @@ class Observers:
         Without a leader, they would grant the observer's vote requests, or send their own. If it campaigns from the
         start of the capture, its own outage may just have ended, and each connection has its own backoff.
         """
-        evidence, first_ns = self._evidence, episode.begun.time_ns
-        sent = evidence.raft_from(episode.server)
-        # A connection that recovers delivers the vote requests of the past.
-        back = min(filter(None, (episode.ended, sent.first_from(first_ns + thresholds.TOGETHER_NS))), default=None)
-        last_ns = back.time_ns - thresholds.IN_FLIGHT_NS if back else evidence.end.time_ns
-        period = range(first_ns - thresholds.IN_FLIGHT_NS, last_ns + 1)  # a round begins with its first request
+        evidence = self._evidence
+        is_early = self._silent_until_ns(episode) - evidence.first_ns < thresholds.BACKOFF_NS
+        is_early = is_early and evidence.raft_from(episode.server).last_until(episode.begun.time_ns) is None
+        return bool(is_early and self._vain_rounds(observer, episode)) or self._is_outvoted(observer, episode)
+
+    def _is_outvoted(self, observer: ServerName, episode: Episode) -> bool:
+        """Whether a voter refused the observer its vote during an episode, and never requested votes itself."""
+        return any(found.refused for found in self._vain_rounds(observer, episode))
+
+    def _vain_rounds(self, observer: ServerName, episode: Episode) -> list[Election]:
+        """Return the elections during an episode, if all of them are the observer's own, and none got a vote."""
+        first_ns = episode.begun.time_ns - thresholds.IN_FLIGHT_NS  # a round begins with its first request
+        period = range(first_ns, self._silent_until_ns(episode) + 1)
         rounds = [found for found in self._elections if found.place.time_ns in period]
-        if not rounds or any(found.candidate != observer or found.granted for found in rounds):
-            return False
-        is_early = last_ns - evidence.first_ns < thresholds.BACKOFF_NS and sent.last_until(first_ns) is None
-        return is_early or any(found.refused for found in rounds)
+        return [] if any(found.candidate != observer or found.granted for found in rounds) else rounds
+
+    def _silent_until_ns(self, episode: Episode) -> int:
+        """Return the time just before a server's return. A connection that recovers delivers old vote requests."""
+        sent = self._evidence.raft_from(episode.server).first_from(episode.begun.time_ns + thresholds.TOGETHER_NS)
+        back = min(filter(None, (episode.ended, sent)), default=None)
+        return back.time_ns - thresholds.IN_FLIGHT_NS if back else self._evidence.end.time_ns
 
     def _has_link(self, episode: Episode, failing: Sequence[Outage], tested: _Period) -> bool:
         """Whether a third host responded while TCP failed, which needs no listener on the observer's side."""
