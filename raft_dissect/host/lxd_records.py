@@ -25,7 +25,9 @@ if TYPE_CHECKING:
     from raft_dissect.values.host import HostFacts
 
 
-_TAIL_COMMANDS = 64
+_TAIL_COMMANDS = 512
+"""Once the heartbeats stop, other writes push the last round this far back before it is lost from sight."""
+_VERSIONS = 32
 _MISSED_ROUNDS = 2
 """LXD calls a member offline after this many rounds without a response, whatever the interval between them."""
 _MIN_OFFLINE_SECONDS = 10
@@ -46,7 +48,7 @@ def with_lxd_records(facts: HostFacts, folder: str) -> HostFacts:
         commands, written_ns = log_tail(folder, _TAIL_COMMANDS)
         if written_ns is not None:
             idle_seconds = max(time.time_ns() - written_ns, 0) // SECOND_NS
-            versions = [rows for rows in map(_rows, commands) if rows]
+            versions = list(islice(filter(None, map(_rows, commands)), _VERSIONS))
             facts = facts._replace(heartbeat_overdue_seconds=_overdue_seconds(versions, time.time()))
             return facts._replace(records=_node_records(versions), log_idle_seconds=idle_seconds)
     return facts

@@ -12,6 +12,7 @@ from raft_dissect.host import log_files
 from raft_dissect.host.log_files import log_fault
 from raft_dissect.host.lxd_records import with_lxd_records
 from raft_dissect.values.host import HostFacts
+from tests.support.build import directories
 from tests.support.paths import TEST_DATA
 
 
@@ -40,10 +41,11 @@ def test_discarded_segments_count_for_a_day(tmp_path, monkeypatch):
     assert log_fault(os.getpid(), str(tmp_path)) is None
 
 
-@pytest.mark.parametrize(("later", "is_overdue"), [(10, False), (60, True)])
-def test_heartbeats_of_lxd_are_overdue_after_two_rounds(tmp_path, monkeypatch, later, is_overdue):
+@pytest.mark.parametrize(("later", "writes", "is_overdue"), [(10, 0, False), (60, 0, True), (60, 400, True)])
+def test_heartbeats_of_lxd_are_overdue_after_two_rounds(tmp_path, monkeypatch, later, writes, is_overdue):
     segment = lzma.decompress((TEST_DATA / "services/lxd-upgrade.segment.xz").read_bytes())
     (tmp_path / "open-1").write_bytes(segment + bytes(4096))
+    (tmp_path / "open-2").write_bytes(directories.segment(directories.commands(1, writes)))
     last = max(re.findall(rb"20\d\d-\d\d-\d\d \d\d:\d\d:\d\d", segment)).decode()
     monkeypatch.setattr(time, "time", lambda: datetime.fromisoformat(f"{last}+00:00").timestamp() + later)
     assert bool(with_lxd_records(HostFacts(), str(tmp_path)).heartbeat_overdue_seconds) == is_overdue
