@@ -372,6 +372,8 @@ def _for_absence(facts: ClusterFacts, absence: Absence) -> Step:
         default = Step("does not respond at its address", action)
     elif absence.kind == "unresponsive" and any(absence.server in view.unacknowledging for view in facts.hosts):
         default = default._replace(action="check its host, the firewalls and the MTU, because TCP keeps retransmitting")
+    elif absence.kind == "unresponsive" and absence.evidence == "campaign":  # its process runs
+        default = default._replace(action="check the network between it and the leader")
     return default
 
 

@@ -170,9 +170,11 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
         advice = Advice(f"find the MAC addresses {listed(rival.macs)} with `ip link`")
         return _warning("probe_failed", [view.server], Description(summary), advice)
     if found.leader is None and len({*voters} - {*failed} | _respondents(facts, view)) < majority(len(voters)):
-        otherwise = "only this member is cut off" if len(failed) == len(peers) else "the network is partitioned"
+        is_silent = len(unreached) == len(peers)
+        otherwise = "only this member is cut off" if is_silent else "the network is partitioned"
         doubt = "" if found.state == "no_leader" else f" unless {otherwise}"
-        summary = f"{_origin(view)} gets no response from {servers(failed)}, so quorum is lost{doubt}"
+        fault = "gets no response from" if failed == unreached else "cannot connect to"
+        summary = f"{_origin(view)} {fault} {servers(failed)}, so quorum is lost{doubt}"
         hosts = f"the host{'s' * (len(failed) > 1)} of {servers(failed)}"
         action = f"check {hosts}, then this member's link, routes and firewall"
         return _warning("probe_failed", [view.server], Description(summary), Advice(action))

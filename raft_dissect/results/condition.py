@@ -306,6 +306,8 @@ def _is_waiting_voter(facts: ClusterFacts, view: HostView) -> bool:
 
 def _probed_quorum(facts: ClusterFacts, view: HostView) -> Step | None:
     """Warn of a lost quorum that is not proven: Raft may outlive a stalled handshake, and stored roles may be stale."""
+    if view.facts.is_reconfigured:
+        return None  # the others have voters of their own
     voters = {*voters_of(facts)}  # a joining server knows no roles
     if not view.is_stopped:
         failed = {name for name, probe in view.probes if probe.outcome in ("refused", "stalled")}

@@ -242,7 +242,7 @@ def test_spares_that_have_left_share_one_clause(capture):
 
 def test_a_member_that_reaches_no_quorum_says_so_and_starts_with_the_missing_hosts(capture):
     line = run("health", capture(host(3, probes={1: "unreachable", 2: "refused"}))).out
-    assert "no response from servers node1 and node2, so quorum is lost unless only this member is cut off" in line
+    assert "cannot connect to servers node1 and node2, so quorum is lost unless the network is partitioned" in line
     assert "; check the hosts of servers node1 and node2, then" in line
 
 

@@ -15,6 +15,7 @@ from tests.support.paths import TEST_DATA
         # `lxd cluster recover-from-quorum-loss` ran on node3, while the other two have a quorum.
         ("forced-recovery", "split brain", "start it\n"),
         ("forced-recovery", "unknown: server node3 is not running", "no leader"),
+        ("forced-recovery.with-spares", "forced recovery", "quorum is probably lost"),
         ("forced-recovery.probed", "unknown: server node1 is not running", "reaches no other member"),
         # Host 3 runs a copy of member 2's directory.
         ("cloned-directory", "server 10.77.0.3 has the id of server 10.77.0.2", "is set to use"),

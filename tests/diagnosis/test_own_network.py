@@ -37,7 +37,7 @@ def test_heavy_random_loss_is_no_mtu_problem():
 def test_a_host_that_answers_syns_is_not_blamed_for_their_repetition():
     """The firewall of 10.88.0.13 drops all packets, including the SYN-ACKs of this host."""
     found = line("peer-drops-responses")
-    assert "server 10.88.0.11 gets no response from servers 10.88.0.12 and 10.88.0.13" in found
+    assert "server 10.88.0.11 cannot connect to servers 10.88.0.12 and 10.88.0.13" in found
     assert "does not answer" not in found
 
 
