@@ -159,6 +159,12 @@ def test_the_connections_show_trouble_from_before_the_check(tmp_path, age, retra
     assert sum("connections" in remark for remark in record["remarks"]) == len(hints)
 
 
+@pytest.mark.parametrize(("at", "blame"), [("leader", "hung"), ("follower", "unreachable")])
+def test_a_switch_that_blocks_all_ports_for_two_seconds_gets_no_member_blamed(at, blame):
+    """Three LXD members. The first packets after the outage show neither a delivered request nor a working link."""
+    assert blame not in run("health", str(TEST_DATA / f"services/blocking-switch.{at}.pcapng.xz")).out
+
+
 def test_the_successor_of_a_failed_member_is_not_suspected_for_its_new_connections(tmp_path):
     process = RUNNING._replace(histories=(PeerHistory(address(2), 40_000, 1000, 0),))
     facts = host(1, (*THREE, "spare"), probes={4: "refused"}, process=process, term_seconds=900)

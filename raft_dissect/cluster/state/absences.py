@@ -292,9 +292,10 @@ def _is_undelivered(episode: Episode, outages: Sequence[Outage], evidence: Evide
         return False
     first_ns, until_ns = episode.begun.time_ns, _until_ns(episode)
     last_ns = min(first_ns + evidence.timing.campaign_ns, until_ns)
-    # A server whose own segments were lost from the start stays silent until TCP retransmits them.
+    # Segments that were lost from the start keep a server silent until TCP retransmits them, even if its host is back.
     own = [outage for outage in outages if outage.sender == episode.server]
-    is_stuck = any(abs(outage.first.time_ns - first_ns) <= evidence.timing.pause_ns for outage in own)
+    lost = (outage for outage in outages if "link answered" in episode.attempts and outage.of_kind("unacknowledged"))
+    is_stuck = any(abs(outage.first.time_ns - first_ns) <= evidence.timing.pause_ns for outage in (*own, *lost))
     return is_stuck or any(
         outage.is_up and outage.overlaps(first_ns, until_ns if outage in own and not outage.ended else last_ns)
         for outage in outages

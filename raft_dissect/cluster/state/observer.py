@@ -513,4 +513,7 @@ def _while_failing(episode: Episode, tried: Place, evidence: Evidence) -> _Perio
     margin_ns = thresholds.RETRY_NS if is_of_tcp or episode.ended else thresholds.JUST_NOW_NS
     due_ns = tried.time_ns + evidence.timing.following_ns * ("raft unanswered" in episode.attempts)
     last_ns = min((episode.ended or evidence.end).time_ns - margin_ns, due_ns)
-    return first_ns + thresholds.TOGETHER_NS // 2, max(last_ns, first_ns + thresholds.TOGETHER_NS * 3 // 2)
+    least_ns = first_ns + thresholds.TOGETHER_NS * 3 // 2
+    if is_of_tcp and episode.ended:  # a witness that returns together with the server has shared its outage
+        least_ns = min(least_ns, episode.ended.time_ns - thresholds.IN_FLIGHT_NS)
+    return first_ns + thresholds.TOGETHER_NS // 2, max(last_ns, least_ns)
