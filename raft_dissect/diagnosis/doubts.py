@@ -12,6 +12,7 @@ from raft_dissect.cluster.state.writes import current_commit_stalls, current_slo
 from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.diagnosis.commits import awaits_leader
 from raft_dissect.diagnosis.findings import Step
+from raft_dissect.diagnosis.hints import is_lossy, raft_histories
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import seconds_between, server, servers
@@ -110,8 +111,8 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
             return mismatch
         if view.server in (follower, *voters_of(facts)) and (young := recent_start(view)) is not None:
             return young
-        if view.server == leader and (poor := _poor_paths(facts, view, members)) is not None:
-            return poor
+        if view.server == leader and (path := _poor_paths(facts, view, members) or _unproven_paths(facts, view)):
+            return path
     # While the roles are unknown, any server that the leader tries may be a voter.
     tried = () if members.is_known else (failure.receiver for failure in facts.unreached if failure.sender == leader)
     watched = dict.fromkeys((*members.voters, *tried, follower))
@@ -138,6 +139,21 @@ def _poor_paths(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | 
         f"its path to {servers(names)} is so slow or lossy that writes may fail there",
         f"run `health` on {servers(names)}",
     )
+
+
+def _unproven_paths(facts: ClusterFacts, view: HostView) -> Step | None:
+    """Return the doubt about voters that have had trouble before the check, until they have worked for a while.
+
+    A short check can fall between two restarts, or between two bursts of packet loss.
+    """
+    histories = {name: found for name, found in raft_histories(facts, view).items() if name in voters_of(facts)}
+    if young := [name for name, history in histories.items() if history.quiet_ms * 1e6 < STABLE_NS]:
+        action = "unless a start or an election was planned, check the logs; capture for longer"
+        return Step(f"its connections with {servers(young)} were opened moments ago", action)
+    is_short = (facts.end or view.place).time_ns - view.first.time_ns < STABLE_NS
+    if is_short and (lossy := [name for name, history in histories.items() if is_lossy(history)]):
+        return Step(f"the packet loss to {servers(lossy)} may recur", "capture for longer")
+    return None
 
 
 def _uncounted(facts: ClusterFacts, members: Quorum) -> Step | None:

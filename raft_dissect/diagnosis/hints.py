@@ -37,7 +37,7 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     yield from stuck_connections(view, named)
     yield from _aborted_handshakes(view, view.server, named)
     if not named:  # a known fault explains retransmissions, and the promotion of another member
-        histories = _raft_histories(facts, view, process)
+        histories = raft_histories(facts, view)
         yield from (*_reconnections(view, process.started_ns, histories), *_past_losses(view.server, histories))
     if process.has_proxy:
         yield Step(
@@ -69,29 +69,31 @@ def _former_members(view: HostView, name: ServerName, process: ServerProcess) ->
         )
 
 
-def _raft_histories(facts: ClusterFacts, view: HostView, process: ServerProcess) -> dict[ServerName, PeerHistory]:
+def raft_histories(facts: ClusterFacts, view: HostView) -> dict[ServerName, PeerHistory]:
     """Return the histories of the connections with the leader, or at the leader with the servers that respond."""
     leader = facts.current_leader and facts.current_leader.leader
     peers = (peer for peer in facts.listed if leader in (view.server, peer[0]) and is_sending(facts, peer[0]))
     names = {member.address: name for name, member in peers}
-    return {names[history.address]: history for history in process.histories if history.address in names}
+    histories = () if view.facts.process is None else view.facts.process.histories
+    return {names[history.address]: history for history in histories if history.address in names}
 
 
 def _reconnections(view: HostView, started_ns: int, histories: Mapping[ServerName, PeerHistory]) -> Iterator[Step]:
     """Describe the peers that reconnected shortly before the capture, but well after the last start or election."""
     settled = min((view.place.time_ns - started_ns) / SECOND_NS, view.facts.term_seconds or 0)
     watched = (view.place.time_ns - view.first.time_ns) / SECOND_NS
-    for name, history in histories.items():
-        if watched < (age := history.quiet_ms / 1000) <= min(settled - STARTING_NS / SECOND_NS, _RECENT_SECONDS):
-            yield Step(
-                f"the Raft connections with {server(name)} are only {duration(age)} old",
-                "unless it was just promoted or restarted, check its log and the network",
-            )
+    oldest = min(settled - STARTING_NS / SECOND_NS, _RECENT_SECONDS)
+    ages = {name: age for name, history in histories.items() if watched < (age := history.quiet_ms / 1000) <= oldest}
+    if ages:
+        yield Step(
+            f"the Raft connections with {servers(list(ages))} are only {duration(max(ages.values()))} old",
+            "unless a promotion or a restart explains that, check the logs and the network",
+        )
 
 
 def _past_losses(own: ServerName, histories: Mapping[ServerName, PeerHistory]) -> Iterator[Step]:
     """Describe the connections that have been lossy on average since they were opened."""
-    if lossy := {name: history for name, history in histories.items() if _is_lossy(history)}:
+    if lossy := {name: history for name, history in histories.items() if is_lossy(history)}:
         share = sum(found.retransmissions for found in lossy.values()) / sum(found.segments for found in lossy.values())
         yield Step(
             f"{server(own)} has retransmitted {100 * share:.0f} % of the segments on its connections with "
@@ -100,7 +102,7 @@ def _past_losses(own: ServerName, histories: Mapping[ServerName, PeerHistory]) -
         )
 
 
-def _is_lossy(history: PeerHistory) -> bool:
+def is_lossy(history: PeerHistory) -> bool:
     """Whether the retransmissions are more than ordinary. The count of segments may have wrapped around."""
     return max(MIN_LOSSES, MIN_LOSS_RATE * history.segments) <= history.retransmissions < history.segments
 

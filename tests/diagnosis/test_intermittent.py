@@ -159,6 +159,19 @@ def test_the_connections_show_trouble_from_before_the_check(tmp_path, age, retra
     assert sum("connections" in remark for remark in record["remarks"]) == len(hints)
 
 
+@pytest.mark.parametrize(
+    ("age", "retransmissions", "seconds", "doubt"),
+    [(8, 0, 5, "were opened moments ago"), (600, 60, 5, "may recur"), (600, 60, 15, ""), (600, 0, 5, "")],
+    ids=["reconnected", "lossy", "lossy, but watched", "steady"],
+)
+def test_a_voter_with_trouble_before_the_check_must_work_for_a_while(tmp_path, age, retransmissions, seconds, doubt):
+    process = RUNNING._replace(histories=(PeerHistory(address(2), 1000 * age, 1000, retransmissions),))
+    done = run(
+        "health", write_inspected(tmp_path, host(1, process=process), _traffic(seconds, (), ()).packets(), seconds)
+    )
+    assert (done.code, doubt in done.out) == (12 if doubt else 0, True)
+
+
 @pytest.mark.parametrize(("at", "blame"), [("leader", "hung"), ("follower", "unreachable")])
 def test_a_switch_that_blocks_all_ports_for_two_seconds_gets_no_member_blamed(at, blame):
     """Three LXD members. The first packets after the outage show neither a delivered request nor a working link."""
