@@ -130,13 +130,16 @@ def test_the_advised_commands_grant_permission_to_one_interpreter_only(
     environment: str | None, whose: str, public: Path
 ) -> None:
     """Otherwise any user's scripts could capture."""
-    python, own = PYTHON, str(public / "raft-capture/bin/python3")
+    # In a virtual environment, the advice changes that environment's interpreter. It must never be the suite's own.
+    python = subprocess.check_output([PYTHON, "-c", "import sys; print(sys._base_executable)"], text=True).strip()
+    own = str(public / "raft-capture/bin/python3")
     if environment is not None:
         subprocess.run([PYTHON, "-m", "venv", environment, "--without-pip", public / "raft-capture"], check=True)
         python = own
     _kind, _message, advice = run(ASKS, public, before=AS_NOBODY, python=python)
     (command,) = (line.partition(": ")[2] for line in advice if line.startswith(whose))
     done, _, _again = command.replace("GROUP", str(NOBODY.pw_gid)).partition(" && raft-capture/bin/python3 ")
+    assert (public / shlex.split(done)[-1]).parent == Path(own).parent
     subprocess.run(["bash", "-ec", f'sudo() {{ "$@"; }}; {done}'], cwd=public, check=True)
     assert run(ASKS, public, before=AS_NOBODY, python=own) is None
     assert run(ASKS, public, before=AS_NOBODY)[0] == "UnavailableError"
