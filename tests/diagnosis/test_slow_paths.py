@@ -28,6 +28,13 @@ def test_a_host_whose_paths_are_all_slow_reports_no_outage_of_a_peer():
     assert "10.77.0.2 was" not in line("saturated-uplink.probed")
 
 
+def test_a_follower_that_requests_votes_is_not_blamed_by_a_leader_whose_paths_are_all_slow():
+    """The same at node3 of LXD, whose heartbeats to node1 wait for a retransmission."""
+    found = line("saturated-uplink.campaign")
+    assert "at server node3 first" in found
+    assert "unresponsive" not in found
+
+
 def test_a_member_behind_a_throttled_port_does_not_call_its_peer_hung():
     """The switch delivers 48 kbit/s to this follower, so its handshakes take seconds."""
     assert "hung" not in line("throttled-downlink")

@@ -155,6 +155,8 @@ class Observers:
         self._rebound, self._elections, self._evidence = facts.rebindings, facts.elections, evidence
         self._vantage = facts.vantage
         self._unreachable = {view.server for view in facts.hosts if is_unreachable(facts, view)}
+        self._delayed = {view.server for view in facts.hosts if len(view.slow_peers) > 1}
+        """The inspected servers whose heartbeats may be so late that healthy followers request votes."""
         self._singled_out = {name for view in facts.hosts for name in singled_out(facts, view)}
         self._stuck = {(view.server, peer) for view in facts.hosts for peer in view.unacknowledging}
         """The links on which an inspected host's kernel keeps retransmitting. A short capture may not show that."""
@@ -218,7 +220,8 @@ class Observers:
         name = episode.server
         if episode.ended is not None or episode.attempts & STOPPED:
             return None
-        if self._unreachable - {name} or (name not in self._outages and self._has_exited(episode)):
+        at_fault = self._unreachable | self._delayed if episode.evidence == "campaign" else self._unreachable
+        if at_fault - {name} or (name not in self._outages and self._has_exited(episode)):
             return episode._replace(attempts=episode.attempts - {"observer answered"} | {"observer unreachable"})
         if name in self._singled_out and not any(name in found.servers for found in self._rebound):
             shown = "silence" if episode.evidence == "isolated" else episode.evidence
