@@ -147,10 +147,12 @@ def _unproven_paths(facts: ClusterFacts, view: HostView) -> Step | None:
     A short check can fall between two restarts, or between two bursts of packet loss.
     """
     histories = {name: found for name, found in raft_histories(facts, view).items() if name in voters_of(facts)}
-    if young := [name for name, history in histories.items() if history.quiet_ms * 1e6 < STABLE_NS]:
+    end_ns = (facts.end or view.place).time_ns
+    opened = {name: view.place.time_ns - history.quiet_ms * 1_000_000 for name, history in histories.items()}
+    if young := [name for name, opened_ns in opened.items() if end_ns - opened_ns < STABLE_NS]:
         action = "unless a start or an election was planned, check the logs; capture for longer"
         return Step(f"its connections with {servers(young)} were opened moments ago", action)
-    is_short = (facts.end or view.place).time_ns - view.first.time_ns < STABLE_NS
+    is_short = end_ns - view.first.time_ns < STABLE_NS
     if is_short and (lossy := [name for name, history in histories.items() if is_lossy(history)]):
         return Step(f"the packet loss to {servers(lossy)} may recur", "capture for longer")
     return None

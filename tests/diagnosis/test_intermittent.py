@@ -5,6 +5,7 @@ import re
 import pytest
 
 from raft_dissect import analyze
+from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.cluster.facts import LinkFault
 from raft_dissect.diagnosis.blocked import blocked_links
 from raft_dissect.values import Place
@@ -12,7 +13,7 @@ from raft_dissect.values.host import PeerHistory, SnapshotTimes
 from tests.support.build.absences import refused, without_server_2
 from tests.support.build.client_scripts import A, timed
 from tests.support.build.heartbeats import beat
-from tests.support.build.hosts import LEADING, RUNNING, SECOND, THREE, host, write_inspected
+from tests.support.build.hosts import LEADING, RUNNING, SECOND, THREE, host, inspected, write_inspected
 from tests.support.build.packets import START, Address
 from tests.support.build.scripts import PORT, Script, address
 from tests.support.build.tcp_fields import sent_at
@@ -170,6 +171,14 @@ def test_a_voter_with_trouble_before_the_check_must_work_for_a_while(tmp_path, a
         "health", write_inspected(tmp_path, host(1, process=process), _traffic(seconds, (), ()).packets(), seconds)
     )
     assert (done.code, doubt in done.out) == (12 if doubt else 0, True)
+
+
+def test_connections_keep_ageing_after_the_only_inspection(tmp_path):
+    """`live --write` inspects the host only at its start."""
+    facts = host(1, process=RUNNING._replace(histories=(PeerHistory(address(2), 2000, 1000, 0),)))
+    path = tmp_path / "live.pcapng"
+    path.write_bytes(b"".join(pcapng_file([inspected(facts), *LEADING], 1)))
+    assert run("health", str(path)).code == 0
 
 
 @pytest.mark.parametrize(("at", "blame"), [("leader", "hung"), ("follower", "unreachable")])
