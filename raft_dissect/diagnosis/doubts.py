@@ -12,7 +12,7 @@ from raft_dissect.cluster.state.writes import current_commit_stalls, current_slo
 from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.diagnosis.commits import awaits_leader
 from raft_dissect.diagnosis.findings import Step
-from raft_dissect.diagnosis.hints import is_lossy, raft_histories
+from raft_dissect.diagnosis.hints import has_past_losses, raft_histories
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import seconds_between, server, servers
@@ -153,7 +153,7 @@ def _unproven_paths(facts: ClusterFacts, view: HostView) -> Step | None:
         action = "unless a start or an election was planned, check the logs; capture for longer"
         return Step(f"its connections with {servers(young)} were opened moments ago", action)
     is_short = end_ns - view.first.time_ns < STABLE_NS
-    if is_short and (lossy := [name for name, history in histories.items() if is_lossy(history)]):
+    if is_short and (lossy := [name for name, history in histories.items() if has_past_losses(history)]):
         return Step(f"the packet loss to {servers(lossy)} may recur", "capture for longer")
     return None
 

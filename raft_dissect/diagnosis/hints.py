@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.hosts import is_sending
-from raft_dissect.cluster.thresholds import MIN_LOSS_RATE, MIN_LOSSES, STARTING_NS
+from raft_dissect.cluster.thresholds import MIN_LOSS_RATE, MIN_LOSSES, STABLE_NS, STARTING_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.probes import leave_loopback
 from raft_dissect.diagnosis.words import listed, server, servers
@@ -32,13 +32,16 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     if view.server is None or process is None:
         return
     name = server(view.server)
-    if facts.current_leader is not None and facts.current_leader.leader == view.server:
+    is_leader = facts.current_leader is not None and facts.current_leader.leader == view.server
+    if is_leader:
         yield from _former_members(view, view.server, process)
     yield from stuck_connections(view, named)
     yield from _aborted_handshakes(view, view.server, named)
     if not named:  # a known fault explains retransmissions, and the promotion of another member
         histories = raft_histories(facts, view)
-        yield from (*_reconnections(view, process.started_ns, histories), *_past_losses(view.server, histories))
+        least_ms = STABLE_NS / 1e6 if is_leader else 0  # younger connections are a doubt there
+        older = {peer: history for peer, history in histories.items() if history.quiet_ms >= least_ms}
+        yield from (*_reconnections(view, process.started_ns, older), *_past_losses(view.server, histories))
     if process.has_proxy:
         yield Step(
             f"{name} runs with an HTTPS proxy that does not exempt all members",
@@ -93,7 +96,7 @@ def _reconnections(view: HostView, started_ns: int, histories: Mapping[ServerNam
 
 def _past_losses(own: ServerName, histories: Mapping[ServerName, PeerHistory]) -> Iterator[Step]:
     """Describe the connections that have been lossy on average since they were opened."""
-    if lossy := {name: history for name, history in histories.items() if is_lossy(history)}:
+    if lossy := {name: history for name, history in histories.items() if has_past_losses(history)}:
         share = sum(found.retransmissions for found in lossy.values()) / sum(found.segments for found in lossy.values())
         yield Step(
             f"{server(own)} has retransmitted {100 * share:.0f} % of the segments on its connections with "
@@ -102,7 +105,7 @@ def _past_losses(own: ServerName, histories: Mapping[ServerName, PeerHistory]) -
         )
 
 
-def is_lossy(history: PeerHistory) -> bool:
+def has_past_losses(history: PeerHistory) -> bool:
     """Whether the retransmissions are more than ordinary. The count of segments may have wrapped around."""
     return max(MIN_LOSSES, MIN_LOSS_RATE * history.segments) <= history.retransmissions < history.segments
 

@@ -94,6 +94,11 @@ class HostView(NamedTuple):
         return () if self.missing_routes.ended else self.missing_routes.peers
 
     @property
+    def has_slow_link(self) -> bool:
+        """Whether the paths to several peers are slow, which points at this host rather than at them."""
+        return len(self.slow_peers) > 1
+
+    @property
     def is_stopped(self) -> bool:
         """Whether the local server is not running, or hangs in its start."""
         return self.server is not None and (self.facts.process is None or self.facts.blocking_file is not None)

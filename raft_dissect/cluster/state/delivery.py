@@ -127,7 +127,7 @@ class Delivery:
     def _is_delayed_by_observer(self) -> bool:
         """Whether another server's host has slow paths to several peers, or holds its own ACKs in a queue."""
         views = [view for view in self._facts.hosts if view.server != self._name]
-        if any(len(view.slow_peers) > 1 for view in views):
+        if any(view.has_slow_link for view in views):
             return True
         own = views[0].server if views and len(self._facts.hosts) == 1 else None
         measured = None if own is None else self._evidence.round_trips(self._name, own)

@@ -155,7 +155,7 @@ class Observers:
         self._rebound, self._elections, self._evidence = facts.rebindings, facts.elections, evidence
         self._vantage = facts.vantage
         self._unreachable = {view.server for view in facts.hosts if is_unreachable(facts, view)}
-        self._delayed = {view.server for view in facts.hosts if len(view.slow_peers) > 1}
+        self._delayed = {view.server for view in facts.hosts if view.has_slow_link}
         """The inspected servers whose heartbeats may be so late that healthy followers request votes."""
         self._singled_out = {name for view in facts.hosts for name in singled_out(facts, view)}
         self._stuck = {(view.server, peer) for view in facts.hosts for peer in view.unacknowledging}
@@ -281,7 +281,7 @@ class Observers:
         requests = (evidence.raft_from(observer, episode.server).last_until(until_ns) for observer in observers)
         tried = max((*(outage.last for outage in failing), *filter(None, requests)))
         tested = _while_failing(episode, tried, evidence)
-        if "host unanswered" in episode.attempts and any(self._is_outvoted(name, episode) for name in observers):
+        if "host unanswered" in episode.attempts and any(self._was_refused(name, episode) for name in observers):
             return episode  # the others still have a leader, so only the path from the observer is known to fail
         if any(self._is_reached(observer, episode, tested) for observer in observers) or (
             failing and "raft unanswered" not in episode.attempts and self._has_link(episode, failing, tested)
@@ -328,9 +328,9 @@ class Observers:
         evidence = self._evidence
         is_early = self._silent_until_ns(episode) - evidence.first_ns < thresholds.BACKOFF_NS
         is_early = is_early and evidence.raft_from(episode.server).last_until(episode.begun.time_ns) is None
-        return bool(is_early and self._vain_rounds(observer, episode)) or self._is_outvoted(observer, episode)
+        return bool(is_early and self._vain_rounds(observer, episode)) or self._was_refused(observer, episode)
 
-    def _is_outvoted(self, observer: ServerName, episode: Episode) -> bool:
+    def _was_refused(self, observer: ServerName, episode: Episode) -> bool:
         """Whether a voter refused the observer its vote during an episode, and never requested votes itself."""
         return any(found.refused for found in self._vain_rounds(observer, episode))
 
