@@ -189,6 +189,9 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         diverted=tuple(map(pseudonym, facts.diverted)),
         static_neighbours=tuple(map(pseudonym, facts.static_neighbours)),
         sharing_mac=tuple(map(pseudonym, facts.sharing_mac)),
+        counters=facts.counters,
+        conntrack_percent=facts.conntrack_percent,
+        shadowed=tuple(map(pseudonym, facts.shadowed)),
     )
 
 

@@ -9,7 +9,7 @@ from raft_dissect.cluster.state.hosts import voters_of
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.reinstalled import resent_since
 from raft_dissect.cluster.state.writes import current_commit_stalls, current_slow_stores, is_queueing
-from raft_dissect.cluster.thresholds import STABLE_NS
+from raft_dissect.cluster.thresholds import MIN_LOSSES, STABLE_NS
 from raft_dissect.diagnosis.commits import awaits_leader
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import has_past_losses, raft_histories
@@ -105,9 +105,9 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     if doubt is not None and not (doubt.kind == "behind" and doubt.server in proven):
         return write_doubt(facts, doubt, leader)
     for view in facts.hosts:
-        if (waiting := unaccepted(view) or _stuck_locally(view)) is not None:
-            return waiting
-        if view.server == follower and (mismatch := _other_id(view) or _own_cluster(view)) is not None:
+        if (local := local_doubt(facts, view)) is not None:
+            return local
+        if view.server == follower and (mismatch := _of_follower(facts, view)) is not None:
             return mismatch
         if view.server in (follower, *voters_of(facts)) and (young := recent_start(view)) is not None:
             return young
@@ -152,10 +152,13 @@ def _unproven_paths(facts: ClusterFacts, view: HostView) -> Step | None:
     if young := [name for name, opened_ns in opened.items() if end_ns - opened_ns < STABLE_NS]:
         action = "unless a start or an election was planned, check the logs; capture for longer"
         return Step(f"its connections with {servers(young)} were opened moments ago", action)
-    is_short = end_ns - view.first.time_ns < STABLE_NS
-    if is_short and (lossy := [name for name, history in histories.items() if has_past_losses(history)]):
+    if _is_short(facts, view) and (lossy := [name for name, history in histories.items() if has_past_losses(history)]):
         return Step(f"the packet loss to {servers(lossy)} may recur", "capture for longer")
     return None
+
+
+def _is_short(facts: ClusterFacts, view: HostView) -> bool:
+    return (facts.end or view.place).time_ns - view.first.time_ns < STABLE_NS
 
 
 def _uncounted(facts: ClusterFacts, members: Quorum) -> Step | None:
@@ -203,8 +206,34 @@ def _recent_election(facts: ClusterFacts) -> Step | None:
     )
 
 
-def unaccepted(view: HostView) -> Step | None:
-    """Return the doubt about a server whose local clients hang, whatever Raft does."""
+def local_doubt(facts: ClusterFacts, view: HostView) -> Step | None:
+    """Return the doubt that a host raises about itself, whatever Raft does."""
+    is_clustered = bool(view.facts.members[1:])
+    link = (_lost_link(view) or _unproven_link(facts, view)) if is_clustered else None
+    return _unaccepted(view) or _stuck_locally(view) or link
+
+
+def _unproven_link(facts: ClusterFacts, view: HostView) -> Step | None:
+    """Return the doubt about a link that has often failed, until it has been watched for a while."""
+    losses = 0 if view.facts.counters is None else view.facts.counters.carrier_losses
+    if view.server is None or losses < MIN_LOSSES or not _is_short(facts, view):
+        return None
+    return Step(f"the link of {server(view.server)} has gone down {losses:,} times in the past", "capture for longer")
+
+
+def _lost_link(view: HostView) -> Step | None:
+    """Return the doubt about a link that has gone down once. A second time makes it a finding."""
+    was_unrouted = view.missing_routes.ended and any(facts.unrouted for facts in view.earlier)
+    if view.server is None or not (view.recent_counts.carrier_losses or was_unrouted):
+        return None
+    return Step(
+        f"the link or a route of {server(view.server)} failed moments ago",
+        "check its cable, its switch port and its kernel log; capture for longer",
+    )
+
+
+def _unaccepted(view: HostView) -> Step | None:
+    """Return the doubt about a server whose local clients hang."""
     process = view.facts.process
     if view.server is None or process is None or not process.unaccepted:
         return None
@@ -216,8 +245,8 @@ def unaccepted(view: HostView) -> Step | None:
 
 def _stuck_locally(view: HostView) -> Step | None:
     """Return the doubt about a server whose application cannot connect to it, which the peers do not notice."""
-    own, process = view.facts.own, view.facts.process
-    if view.server is None or own is None or process is None or {*own.hosts}.isdisjoint(process.unacknowledging):
+    own, stuck = view.facts.own, {host for process in view.recent_processes for host in process.unacknowledging}
+    if view.server is None or own is None or stuck.isdisjoint(own.hosts):
         return None
     return Step(
         f"a connection from {server(view.server)} to its own address keeps retransmitting",

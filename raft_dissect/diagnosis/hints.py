@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.thresholds import MIN_LOSS_RATE, MIN_LOSSES, STABLE_NS, STARTING_NS
+from raft_dissect.diagnosis.drops import kernel_faults, kernel_filters
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.probes import leave_loopback
 from raft_dissect.diagnosis.words import listed, server, servers
@@ -35,6 +36,7 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     is_leader = facts.current_leader is not None and facts.current_leader.leader == view.server
     if is_leader:
         yield from _former_members(view, view.server, process)
+    yield from kernel_faults(view)
     yield from stuck_connections(view, named)
     yield from _aborted_handshakes(view, view.server, named)
     if not named:  # a known fault explains retransmissions, and the promotion of another member
@@ -144,11 +146,12 @@ def unusual_paths(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
     """Yield the host's settings that may explain why it cannot reach some peers. A working host may have them too."""
     if view.server is None:
         return
-    failing = {*view.unrouted, *view.unacknowledging}
+    failing = {*view.unrouted, *view.unacknowledging, *view.attempts.failing}
     failing |= {found.server for found in facts.absences if found.is_current and found.kind != "down"}
     failing |= {lost.receiver for lost in facts.unreached if lost.kind in _SILENT and lost.ended is None}
     failing |= {name for name, probe in view.probes if probe.outcome in ("timeout", "unreachable")}
     failing |= {name for fault in facts.link_faults if fault.ended is None for name in fault[:2]}
+    yield from (*kernel_faults(view), *(kernel_filters(view) if failing else ()))
     diverted = [name for name, member in facts.listed if member.address in view.facts.diverted]
     if diverted and failing.issuperset(diverted):  # otherwise that interface does lead to the cluster
         yield Step(

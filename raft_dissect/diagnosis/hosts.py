@@ -26,6 +26,7 @@ SEGMENT_BYTES = 8 << 20
 """A server allocates its log in files of this size."""
 FREE_SPACE = "free some space, but delete nothing in the data directory"
 _RUN_DISK = Advice("run `sudo raft-dissect disk` before you change anything")
+_CHECK_LINK = "check `ip link` on its host, its cable and its switch port"
 _AIO_FAULTS = {
     "unsupported": ("its kernel has no asynchronous I/O", "check whether it needs a kernel with CONFIG_AIO"),
     "exhausted": ("its host has reached the limit for asynchronous I/O", "raise `fs.aio-max-nr` with `sysctl`"),
@@ -100,7 +101,10 @@ def _address_missing(facts: ClusterFacts, view: HostView, name: ServerName, own:
 
 
 def _network(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[Finding]:
-    if view.missing_routes.peers:
+    if (losses := view.recent_counts.carrier_losses) > 1 and facts.listed[1:]:
+        text = Description("has a flapping link", f"its interface lost the carrier {losses} times within seconds")
+        yield _finding("no_route", name, text, Advice(_CHECK_LINK))
+    elif view.missing_routes.peers:
         yield _no_route(facts, view, name)
     elif view.facts.is_loopback_down:
         text = Description("cannot be reached from its own host", "the loopback interface is down")
@@ -124,7 +128,7 @@ def _no_route(facts: ClusterFacts, view: HostView, name: ServerName) -> Finding:
     fault, action = "no route to", "check `ip route` and `ip link` on its host"
     peers, lacks_carrier, ended = view.missing_routes
     if lacks_carrier:
-        fault, action = "no carrier on its link to", "check `ip link` on its host, its cable and its switch port"
+        fault, action = "no carrier on its link to", _CHECK_LINK
     names = peers if {*peers}.isdisjoint(voters_of(facts)) else (name, *peers)
     text = Description(f"{server(name)} {'had' if ended else 'has'} {fault} {servers(peers)}")
     return Finding.of("warning", "no_route", text, Advice(action), names, (), ended)

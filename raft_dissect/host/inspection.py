@@ -13,7 +13,7 @@ from raft_dissect.capture.detection.member_lists import LXD_DATABASE, LXD_RAFT_D
 from raft_dissect.capture.detection.servers import find_servers, inspect
 from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.interfaces.netlink import RouteSocket
-from raft_dissect.capture.processes.finding import KNOWN, WILDCARDS
+from raft_dissect.capture.processes.finding import KNOWN, WILDCARDS, tcp_sockets
 from raft_dissect.disk.analysis import analyze_directories
 from raft_dissect.disk.segments import NAME as SEGMENT_NAME
 from raft_dissect.disk.small_files import CLUSTER, JOIN, METADATA_FILES, MemberFile
@@ -35,7 +35,7 @@ from raft_dissect.host.queues import (
     usable_sockets,
 )
 from raft_dissect.host.routes import with_routes
-from raft_dissect.util.addresses import canonical, is_loopback, is_place, split
+from raft_dissect.util.addresses import canonical, is_loopback, is_place, port_number, split
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint, Member
 from raft_dissect.values.host import RECENT_SECONDS, HostFacts, ServerProcess
@@ -193,8 +193,11 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
             return facts
         hosts = [canonical(host) for host in ip_addresses(own)]
         facts = facts._replace(own=own, has_address=any(map(is_local, hosts)) if hosts else None)
+        here = _local_members(own, facts.members, is_local)
         if facts.has_address is False:
-            facts = facts._replace(address_instead=_local_member(own, facts.members, is_local))
+            facts = facts._replace(address_instead=next((member.address for member in here), None))
+        else:
+            facts = facts._replace(shadowed=tuple(member.address for member in here if not _has_listener(member)))
         facts = with_routes(facts, routes, [*filter(is_local, hosts)])
         if server is None or facts.process is None:
             return facts
@@ -239,14 +242,19 @@ def _own(facts: HostFacts, server: LocalServer | None, is_local: Callable[[str],
     return listening[0] if len(listening) == 1 else None
 
 
-def _local_member(own: Member, members: Sequence[Member], is_local: Callable[[str], bool]) -> str | None:
-    """Return the address of a member that leads to this host, and to the port of `own`. Every host has loopback."""
+def _local_members(own: Member, members: Sequence[Member], is_local: Callable[[str], bool]) -> Iterator[Member]:
+    """Yield the other members whose addresses lead to this host, and to the port of `own`. Every host has loopback."""
     port = split(own.address)[1]
     for member in members:
         hosts = (canonical(host) for host in ip_addresses(member) if not is_loopback(host))
-        if split(member.address)[1] == port and any(map(is_local, hosts)):
-            return member.address
-    return None
+        if member.address != own.address and split(member.address)[1] == port and any(map(is_local, hosts)):
+            yield member
+
+
+def _has_listener(member: Member) -> bool:
+    """Whether a socket in this network namespace is bound to exactly a member's address, as its server's would be."""
+    addresses = {(canonical(host), port_number(member.address)) for host in ip_addresses(member)}
+    return any(ends.is_listening and ends.local in addresses for ends in tcp_sockets(os.getpid()).values())
 
 
 def _served(member: Member, server: LocalServer) -> Iterator[str]:

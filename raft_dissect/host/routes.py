@@ -6,6 +6,7 @@ from collections import Counter
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from raft_dissect.host.counters import conntrack_percent, kernel_counters
 from raft_dissect.host.probes import ip_addresses
 from raft_dissect.util.addresses import canonical
 
@@ -29,7 +30,8 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
         links, neighbours = routes.links(), routes.neighbours()
     dead = {link.ifindex for link in links if not link.flags & _LOWER_UP}
     own_devices = {*map(routes.device_of, own_hosts)}
-    facts = _with_neighbours(facts, neighbours, [link.mac for link in links if link.ifindex in own_devices])
+    own_links = [link for link in links if link.ifindex in own_devices]
+    facts = _with_neighbours(facts, neighbours, [link.mac for link in own_links])
     unrouted, diverted = {}, []
     for member in facts.members:
         hosts = [canonical(host) for host in ip_addresses(member) if "%" not in host]
@@ -43,6 +45,8 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
         unrouted=tuple(unrouted),
         lacks_carrier=bool(unrouted) and all(unrouted.values()),
         diverted=tuple(diverted),
+        counters=next(map(kernel_counters, own_links), None),
+        conntrack_percent=conntrack_percent(),
     )
 
 

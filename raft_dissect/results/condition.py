@@ -150,6 +150,7 @@ def _with_suspects(facts: ClusterFacts, found: Condition) -> Condition:
     if not is_troubled or found.state == "healthy":
         return found
     paths = [step.text for view in facts.hosts for step in unusual_paths(facts, view)]
+    paths = [text for text in paths if text not in found.remarks]
     if found.state == "unknown":  # its line begins with the remarks, and a wrong route makes the peers look faulty
         found, paths = found._replace(remarks=(*paths, *found.remarks)), []
     suspects = [*paths, *(step.text for view in facts.hosts for step in burdens(view))]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.doubts import recent_start, unaccepted, write_doubt
+from raft_dissect.diagnosis.doubts import local_doubt, recent_start, write_doubt
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.next_step import receiving
@@ -62,7 +62,7 @@ def _judged(facts: ClusterFacts, view: HostView, cluster: Condition, findings: S
     doubt = _write_doubt(facts, name, cluster)
     if doubt is not None:  # a finding about latency has no end, so it counts only while the latest writes are slow
         steps += [Step(finding.summary, finding.action) for finding in findings if _is_slow(finding, name)]
-    doubt = doubt or unaccepted(view) or recent_start(view)
+    doubt = doubt or local_doubt(facts, view) or recent_start(view)
     if state == "healthy" and steps:
         state = "degraded"
     elif state == "healthy" and doubt is not None:

@@ -28,6 +28,8 @@ HEARTBEAT_ROUND_SECONDS = 20
 and ends with a write after a random delay."""
 JOINING = 1
 """The `state` of a member of LXD or Incus that has not joined yet."""
+_MAX_EARLIER = 16
+"""Inspections are about two seconds apart."""
 
 ProbeOutcome = Literal["responded", "refused", "stalled", "rejected", "unreachable", "timeout", "no_port"]
 """
@@ -123,6 +125,25 @@ class PeerHistory(NamedTuple):
     """Without those that only a delay caused, if the peer has reported them."""
     round_trip_ms: int = 0
     """The smoothed round-trip time of the busiest connection that has just sent data; 0 if there is none."""
+
+
+class KernelCounters(NamedTuple):
+    """The kernel's totals for the interface that has a server's address, and for its network namespace."""
+
+    ifindex: int = 0
+    carrier_losses: int = 0
+    interface_errors: int = 0
+    bad_checksums: int = 0
+    """The TCP segments that arrived corrupted."""
+    ipsec_drops: int = 0
+    reverse_path_drops: int = 0
+    neighbour_overflows: int = 0
+    """How often the ARP or IPv6 neighbour table was full. Only the host's own namespace shows this."""
+
+    def since(self, old: KernelCounters) -> KernelCounters:
+        """Return the increases since an earlier reading; all 0 if that was of another interface."""
+        increases = (max(now - then, 0) for now, then in zip(self, old, strict=True))
+        return KernelCounters(*increases) if self.ifindex == old.ifindex else KernelCounters()
 
 
 class ServerProcess(NamedTuple):
@@ -237,6 +258,11 @@ class HostFacts(NamedTuple):
     """The addresses of the members for which the host has a permanent ARP or IPv6 neighbour entry."""
     sharing_mac: tuple[str, ...] = ()
     """The addresses of the members that resolve to the same MAC address as another member, or to this host's own."""
+    counters: KernelCounters | None = None
+    conntrack_percent: int = 0
+    """How full the connection tracking table of the server's network namespace is."""
+    shadowed: tuple[str, ...] = ()
+    """The addresses of the other members that this host has as well as its own, and at which nothing listens."""
 
     def lasting(self) -> HostFacts:
         """Return only the member list, which a long recording repeats in each file."""
@@ -257,8 +283,8 @@ class Inspection(NamedTuple):
     """If routes were missing earlier: the last facts that showed it, and when the routes were back."""
     reopened: tuple[tuple[str, Place], ...] = ()
     """The addresses that refused an earlier probe, and when they first responded after their last refusal."""
-    paused: Place | None = None
-    """The last earlier inspection that found the process stopped or frozen."""
+    earlier: tuple[tuple[HostFacts, Place], ...] = ()
+    """The preceding inspections, oldest first. An intermittent fault may be absent from the latest one."""
     refusing: frozenset[str] = frozenset()
     """The addresses that refused an earlier probe, and have not responded since."""
 
@@ -268,10 +294,10 @@ class Inspection(NamedTuple):
         refused = self.refusing | {probe.address for probe in self.facts.probes or () if probe.outcome == "refused"}
         back = {p.address: place for p in facts.probes or () if p.outcome == "responded" and p.address in refused}
         reopened = tuple((dict(self.reopened) | back).items())
-        paused = self.place if self.facts.process and self.facts.process.is_paused else self.paused
+        earlier = (*self.earlier, (self.facts, self.place))[-_MAX_EARLIER:]
         if not facts.records:  # other writes have displaced the last heartbeat from the end of the log
             facts = facts._replace(heartbeat_overdue_seconds=self.facts.heartbeat_overdue_seconds)
-        return Inspection(facts, self.first, place, restored, reopened, paused, refused.difference(back))
+        return Inspection(facts, self.first, place, restored, reopened, earlier, refused.difference(back))
 
 
 def newest_members(inspections: Iterable[Inspection]) -> tuple[Member, ...]:

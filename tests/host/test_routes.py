@@ -71,3 +71,14 @@ def test_a_route_into_a_bridge_a_static_neighbour_and_a_shared_mac_address_are_n
         assert run(*inspect) == "[2] [3] [2, 3]"
         run("ip", "neigh", "replace", network.ip(2), "lladdr", network.mac(1), "dev", "eth0", "nud", "stale")
         assert run(*inspect) == "[2] [3] [2]"
+
+
+@pytest.mark.parametrize("has_listener", [False, True])
+def test_the_address_of_a_peer_on_this_host_is_noticed_unless_its_server_runs_here(has_listener):
+    with Network() as network:
+        network.add(1)
+        subprocess.check_call([*network.command(1), "ip", "address", "add", network.ip(2), "dev", "lo"])
+        listen = f"import socket; kept = socket.create_server(('{network.ip(2)}', 9000))" * has_listener
+        script = f"{listen}{_FACTS}print(numbers(facts.shadowed))"
+        command = *network.command(1), sys.executable, "-c", script, *(f"{network.ip(n)}:9000" for n in (1, 2, 3))
+        assert subprocess.check_output(command, text=True).strip() == ("[]" if has_listener else "[2]")

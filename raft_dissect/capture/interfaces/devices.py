@@ -54,7 +54,7 @@ class Devices:
         self._forget_changes()
         return {
             name: Device(name, ifindex, bool(flags & _UP), LINK_ETHERNET if hardware in WITH_ETHERNET else LINK_RAW)
-            for name, ifindex, flags, hardware, _ in self._socket.links()
+            for name, ifindex, flags, hardware, *_ in self._socket.links()
         }
 
     def close(self) -> None:

@@ -9,6 +9,7 @@ import errno
 import os
 import socket
 import struct
+import sys
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
@@ -28,7 +29,9 @@ _REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
 _INTERRUPTED = 0x10
 """NLM_F_DUMP_INTR: the table changed during the dump, which may therefore be incomplete."""
 _DUMP_ATTEMPTS = 10
-_LINK_MAC, _LINK_NAME, _NEIGHBOUR_MAC = 1, 3, 2
+_LINK_MAC, _LINK_NAME, _LINK_STATISTICS, _LINK_CARRIER_LOSSES, _NEIGHBOUR_MAC = 1, 3, 23, 48, 2
+_ERROR_COUNTS = slice(32, 40), slice(40, 48)
+"""`rx_errors` and `tx_errors` in `struct rtnl_link_stats64`."""
 _DESTINATION, _SOURCE, _OUTPUT_INTERFACE, _GATEWAY, _VIA = 1, 2, 4, 5, 18
 _LOCAL = 2
 _TABLE_ENTRY = 0x2000
@@ -47,6 +50,10 @@ class Link(NamedTuple):
     hardware: int
     """An ARPHRD_ number."""
     mac: bytes = b""
+    carrier_losses: int = 0
+    """How often its link has gone down. Linux counts this since 4.16."""
+    errors: int = 0
+    """The frames that it failed to receive or to send, not counting those that were dropped on purpose."""
 
 
 class Neighbour(NamedTuple):
@@ -111,12 +118,7 @@ class RouteSocket(NetlinkSocket):
             responses = list(self._request(_GET_LINK, _DUMP, bytes(_LINK.size)))
             if not any(flags & _INTERRUPTED for flags, _ in responses):
                 break
-        links = []
-        for _, body in responses:
-            hardware, ifindex, flags = _LINK.unpack_from(body)
-            name = attribute(body, _LINK.size, _LINK_NAME).rstrip(b"\0")
-            links.append(Link(os.fsdecode(name), ifindex, flags, hardware, attribute(body, _LINK.size, _LINK_MAC)))
-        return sorted(links, key=lambda link: link.ifindex)
+        return sorted((_link(body) for _, body in responses), key=lambda link: link.ifindex)
 
     def route(self, destination: str, source: str | None = None) -> Route | None:
         """The route between two IP addresses; None if there is none, or if `destination` is a host name."""
@@ -156,6 +158,20 @@ class RouteSocket(NetlinkSocket):
             return None
         has_gateway = any(attribute(body, _ROUTE.size, kind) for kind in (_GATEWAY, _VIA))
         return Route(_INTEGER.unpack(interface)[0], _ROUTE.unpack_from(body)[3] == _LOCAL, has_gateway)
+
+
+def _link(body: bytes) -> Link:
+    hardware, ifindex, flags = _LINK.unpack_from(body)
+    statistics = attribute(body, _LINK.size, _LINK_STATISTICS)
+    return Link(
+        name=os.fsdecode(attribute(body, _LINK.size, _LINK_NAME).rstrip(b"\0")),
+        ifindex=ifindex,
+        flags=flags,
+        hardware=hardware,
+        mac=attribute(body, _LINK.size, _LINK_MAC),
+        carrier_losses=int.from_bytes(attribute(body, _LINK.size, _LINK_CARRIER_LOSSES), sys.byteorder),
+        errors=sum(int.from_bytes(statistics[count], sys.byteorder) for count in _ERROR_COUNTS),
+    )
 
 
 def _packed(kind: int, value: bytes) -> bytes:

@@ -103,7 +103,7 @@ def is_running(process: int) -> bool:
 
 def sockets_of(process: int) -> Iterator[OpenSocket]:
     """Yield the open sockets of a process. Raises PermissionError for another user's process."""
-    known = _connections(process)
+    known = tcp_sockets(process)
     for entry in os.listdir(f"/proc/{process}/fd"):
         inode = socket_inode(process, int(entry))
         if inode is not None:
@@ -134,7 +134,7 @@ def socket_address(data: bytes) -> Address | None:
     return address(family, data[4:8] if family == socket.AF_INET else data[8:24], port)
 
 
-def _connections(process: int) -> dict[int, Ends]:
+def tcp_sockets(process: int) -> dict[int, Ends]:
     """Return the TCP sockets in a process's network namespace, by inode."""
     found: dict[int, Ends] = {}
     for name, family in TCP_TABLES.items():

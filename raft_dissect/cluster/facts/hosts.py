@@ -7,7 +7,15 @@ from raft_dissect.cluster.facts.servers import ServerName
 from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Member, Place
-from raft_dissect.values.host import SATURATED_PERCENT, HostFacts, LogFault, Probe, ProbeOutcome
+from raft_dissect.values.host import (
+    SATURATED_PERCENT,
+    HostFacts,
+    KernelCounters,
+    LogFault,
+    Probe,
+    ProbeOutcome,
+    ServerProcess,
+)
 
 _CONTENDED_PERCENT = 25
 """A thread that waits for a CPU this much of the time may simply not have had its turn to accept."""
@@ -75,8 +83,8 @@ class HostView(NamedTuple):
     """The peers that refused an earlier probe, and since when they have responded."""
     unanswering: tuple[ServerName, ...] = ()
     """The peers that complete TLS handshakes, but leave the first request of each new dqlite client unanswered."""
-    was_paused: bool = False
-    """Whether an inspection of the last few seconds found the local process stopped or frozen."""
+    earlier: tuple[HostFacts, ...] = ()
+    """The other inspections of the last few seconds, oldest first."""
     statement_waits: tuple[float, ...] = ()
     """The seconds for which this host's recent slow statements waited for a remote leader."""
     seemingly_failing_ns: tuple[int, ...] = ()
@@ -87,6 +95,8 @@ class HostView(NamedTuple):
     """The members for which the host has no free ephemeral port. They were not probed."""
     slow_peers: tuple[tuple[ServerName, float], ...] = ()
     """The peers to which the host's kernel measures a high round-trip time, and that time in seconds."""
+    shadowed: tuple[ServerName, ...] = ()
+    """The peers whose addresses this host has too, so that its packets for them never leave it."""
 
     @property
     def unrouted(self) -> tuple[ServerName, ...]:
@@ -107,6 +117,22 @@ class HostView(NamedTuple):
     def is_paused(self) -> bool:
         """Whether the local server's process exists, but is stopped or frozen."""
         return self.facts.process is not None and self.facts.process.is_paused
+
+    @property
+    def recent_processes(self) -> tuple[ServerProcess, ...]:
+        """The states of the local process in the last few seconds. One good sample does not end a doubt."""
+        return tuple(facts.process for facts in (*self.earlier, self.facts) if facts.process is not None)
+
+    @property
+    def was_paused(self) -> bool:
+        """Whether an earlier inspection of the last few seconds found the local process stopped or frozen."""
+        return any(facts.process is not None and facts.process.is_paused for facts in self.earlier)
+
+    @property
+    def recent_counts(self) -> KernelCounters:
+        """The increases of the kernel's counters in the last few seconds."""
+        readings = [facts.counters for facts in (*self.earlier, self.facts) if facts.counters is not None]
+        return readings[-1].since(readings[0]) if readings else KernelCounters()
 
     @property
     def slow_appends_ms(self) -> tuple[int, ...]:

@@ -58,7 +58,7 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
     own = facts.own and _local_server(facts.own, listed, evidence)
     # These two addresses lead to other hosts than their members', so their probes show nothing about them.
     misled = (facts.own.address, facts.address_instead) if facts.own and facts.address_instead else ()
-    tested = (probe for probe in facts.probes or () if probe.address not in misled)
+    tested = (probe for probe in facts.probes or () if probe.address not in (*misled, *facts.shadowed))
     probes = tuple((names[probe.address], probe) for probe in tested if probe.address in names)
     age_ns = STABLE_NS if facts.process is None else max(end_ns - facts.process.started_ns, 0)
     young_seconds = age_ns / SECOND_NS if age_ns < STABLE_NS else None
@@ -68,12 +68,13 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
     reopened = tuple(
         (names[at], since) for at, since in inspection.reopened if names.get(at, own) != own and at not in failing
     )
-    was_paused = inspection.paused is not None and end_ns - inspection.paused.time_ns < RECENT_NS
-    view = HostView(own, facts, inspection.first, inspection.place, probes, reopened=reopened, was_paused=was_paused)
+    earlier = tuple(found for found, place in inspection.earlier if end_ns - place.time_ns < RECENT_NS)
+    view = HostView(own, facts, inspection.first, inspection.place, probes, reopened=reopened, earlier=earlier)
     return view._replace(
         young_seconds=young_seconds,
         missing_routes=MissingRoutes(peers, faulty.lacks_carrier, ended),
         slow_peers=_slow_peers(facts, names),
+        shadowed=tuple(names[address] for address in facts.shadowed if address in names),
     )
 
 

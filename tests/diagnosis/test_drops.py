@@ -1,0 +1,100 @@
+"""What the kernel of the inspected host has counted during a check. Server 1 leads."""
+
+import pytest
+
+from raft_dissect.capture.encoding import pcapng_file
+from raft_dissect.values.host import KernelCounters
+from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, host, inspected
+from tests.support.build.scripts import address
+from tests.support.drive.command import run
+
+BEFORE = KernelCounters(2, 1, 100, 100, 100, 100, 100)
+
+
+@pytest.fixture
+def health(tmp_path):
+    def check(*inspections, packets=LEADING, options=()):
+        """The inspections are pairs of seconds and facts."""
+        items = [*(inspected(facts, seconds) for seconds, facts in inspections), *packets]
+        items.sort(key=lambda item: getattr(item, "place", item).time_ns)
+        path = tmp_path / "check.pcapng"
+        path.write_bytes(b"".join(pcapng_file(items, 1)))
+        return run("health", str(path), *options).out
+
+    return check
+
+
+def counting(at=1, probes=None, **totals):
+    """Two inspections, between which some counters have grown to these totals."""
+    return (0, host(at, probes=probes, counters=BEFORE)), (
+        10,
+        host(at, probes=probes, counters=BEFORE._replace(**totals)),
+    )
+
+
+@pytest.mark.parametrize("options", [(), ("--local",)])
+@pytest.mark.parametrize(
+    ("total", "state", "words"),
+    [(1, "healthy", ""), (2, "unknown", "failed moments ago"), (3, "degraded", "server node1 has a flapping link")],
+)
+def test_a_link_that_goes_down_once_is_a_doubt_and_twice_a_fault(health, options, total, state, words):
+    line = health(*counting(carrier_losses=total), options=options)
+    assert (line.partition(":")[0], words in line) == (state, True)
+
+
+def test_the_totals_of_another_interface_are_no_increase(health):
+    assert health(*counting(ifindex=3, carrier_losses=4)).startswith("healthy")
+
+
+@pytest.mark.parametrize(("seconds", "state"), [(5, "unknown"), (10, "healthy")])
+def test_a_link_that_has_often_failed_is_watched_for_ten_seconds(health, seconds, state):
+    facts = host(1, counters=KernelCounters(carrier_losses=30))
+    packets = LEADING[: len(LEADING) * seconds // 10]
+    assert health((0, facts), (seconds, facts), packets=packets).startswith(state)
+
+
+@pytest.mark.parametrize(
+    ("field", "words"),
+    [
+        ("bad_checksums", "just received 20 TCP segments with a bad checksum"),
+        ("interface_errors", "just counted 20 errors on its interface"),
+        ("neighbour_overflows", "just found its neighbour table full 20 times"),
+    ],
+)
+@pytest.mark.parametrize("probes", [None, {1: "timeout"}], ids=["working", "in trouble"])
+def test_faults_of_the_host_are_mentioned_once(health, field, words, probes):
+    line = health(*counting(2, probes, **{field: 120}), packets=() if probes else FOLLOWING)
+    assert line.count(f"the host of server node2 {words}") == 1
+    assert "no fault found" not in line
+
+
+def test_old_totals_and_a_stray_packet_are_not_mentioned(health):
+    assert "the host of" not in health(*counting(bad_checksums=101))
+
+
+@pytest.mark.parametrize(("field", "words"), [("ipsec_drops", "IPsec"), ("reverse_path_drops", "reverse path")])
+def test_filtered_packets_are_mentioned_only_if_a_peer_cannot_be_reached(health, field, words):
+    assert words in health(*counting(2, {1: "timeout"}, **{field: 120}), packets=())
+    assert words not in health(*counting(2, {}, **{field: 120}), packets=())
+
+
+@pytest.mark.parametrize(("percent", "is_named"), [(99, True), (50, False)])
+def test_a_nearly_full_connection_tracking_table_is_mentioned(health, percent, is_named):
+    facts = host(1, conntrack_percent=percent)
+    assert ("nf_conntrack_max" in health((0, facts), (10, facts))) == is_named
+
+
+def test_a_peer_whose_address_this_host_has_is_not_blamed_for_the_refusal(health):
+    facts = host(2, probes={1: "refused"}, shadowed=(address(1),))
+    line = health((0, facts), (10, facts), packets=())
+    assert line.startswith("unknown: the host of server node2 also has the address of server node1")
+    assert "refuses" not in line
+
+
+@pytest.mark.parametrize("options", [(), ("--local",)])
+def test_one_good_sample_does_not_clear_a_server_that_cannot_connect_to_itself(health, options):
+    """Its client gives up after a few seconds, so the stuck socket comes and goes."""
+    stuck = host(1, process=RUNNING._replace(unacknowledging=("10.0.0.1",)))
+    line = health((0, host(1)), (8, stuck), (10, host(1)), options=options)
+    assert line.startswith("unknown")
+    assert "to its own address keeps retransmitting" in line
