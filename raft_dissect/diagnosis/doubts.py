@@ -172,6 +172,25 @@ def _uncounted(facts: ClusterFacts, members: Quorum) -> Step | None:
     )
 
 
+def _of_follower(facts: ClusterFacts, view: HostView) -> Step | None:
+    return _other_id(view) or _own_cluster(view) or _misdirected(facts, view)
+
+
+def _misdirected(facts: ClusterFacts, view: HostView) -> Step | None:
+    """Return the doubt about a peer that keeps responding to a follower. Late responses to a former leader soon end."""
+    if view.server is None or any(leadership.leader == view.server for leadership in facts.leaders):
+        return None
+    for flow in facts.traffic:
+        is_lasting = (facts.last_seen(flow.sender) or flow.first).time_ns - flow.first.time_ns >= facts.timing.hung_ns
+        is_alone = sum(other.sender == flow.sender for other in facts.traffic) == 1
+        if flow.receiver == view.server and [*flow.messages] == ["AppendEntriesResult"] and is_lasting and is_alone:
+            return Step(
+                f"{server(flow.sender)} sends its responses to this member instead of the leader",
+                f"check where the leader's address leads on {server(flow.sender)} (DNS, /etc/hosts, NAT rules)",
+            )
+    return None
+
+
 def _other_id(view: HostView) -> Step | None:
     """Return the doubt about a follower whose address is listed with another id. The list may be outdated."""
     own = view.facts.own
