@@ -47,6 +47,11 @@ def canonical(host: str) -> str:
     return str(address.ipv4_mapped or address)
 
 
+def is_link_local(host: str) -> bool:
+    """Whether a canonical host is the kind of IPv6 address that every interface has in addition to its real ones."""
+    return host.startswith("fe80:")
+
+
 def is_loopback(host: str) -> bool:
     """Whether a host is a loopback IP address."""
     return host.startswith("127.") or host == "::1"

@@ -15,7 +15,7 @@ from raft_dissect.cluster.facts import Rebinding
 from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.state.health import follows
 from raft_dissect.cluster.state.moves import moves
-from raft_dissect.util.addresses import is_literal, split
+from raft_dissect.util.addresses import is_link_local, is_literal, split
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -251,7 +251,7 @@ class _Address:
         mac = [claim.mac for claim in (self._claims or evidence.source_claims(self._host))[-1:]]
         siblings = [host for known in mac for host in self._other_hosts(known)]
         others = (*siblings, *sorted(set(filter(is_literal, evidence.hosts(self._name))) - {self._host}))
-        active = (host for host in others if self._is_active(host, first))
+        active = (host for host in others if self._is_active(host, first) and not is_link_local(host))
         new = next((host for host in active if unresolved or not self._has_coexisted(host, first)), None)
         if new is None and not self._may_linger(inbound, confirmed_ns):
             return None
