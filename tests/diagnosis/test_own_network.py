@@ -94,3 +94,28 @@ def test_a_leader_is_not_unreachable_while_another_voter_is_content_with_it():
     found = line("leader-path-blocked")
     assert "of server node3 first, then server node2" in found
     assert "unreachable" not in found
+
+
+def test_responses_that_reach_a_follower_do_not_show_that_their_sender_follows():
+    """A NAT rule on 10.77.0.2 sends its connections for the leader to this member. All its writes fail."""
+    found = line("redirected-responses")
+    assert found.startswith("unknown: ")
+    assert "server 10.77.0.2 sends its responses to this member instead of the leader" in found
+
+
+def test_a_member_that_has_lost_its_ipv6_address_has_not_moved_to_its_link_local_one():
+    """Duplicate address detection failed on fd77::2."""
+    assert "fe80:" not in line("failed-dad")
+
+
+def test_a_leader_that_has_the_address_of_a_follower_blames_neither_it_nor_a_firewall():
+    """10.77.0.2 was added to the loopback interface of 10.77.0.1."""
+    found = line("peer-address-on-leader")
+    assert "the host of server 10.77.0.1 also has the address of server 10.77.0.2" in found
+    assert [words for words in ("is down", "firewall") if words in found] == []
+
+
+def test_a_process_that_is_older_than_the_capture_has_not_restarted():
+    """The leader's host corrupts its TLS records, so that all its connections are closed within seconds."""
+    (facts,) = analyze(TEST_DATA / "services/corrupted-records.pcapng.xz").all_clusters
+    assert [server.restarts for server in facts.servers] == [(), (), ()]

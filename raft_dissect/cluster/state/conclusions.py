@@ -9,7 +9,7 @@ from raft_dissect.cluster.state.absences import absences
 from raft_dissect.cluster.state.addressing import rebindings, with_sought_members
 from raft_dissect.cluster.state.backlogs import backlogs, is_congested
 from raft_dissect.cluster.state.host_doubts import with_host_doubts
-from raft_dissect.cluster.state.host_views import host_views
+from raft_dissect.cluster.state.host_views import host_views, without_refuted_restarts
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.links import link_faults, outages, responses_are_stuck, without_listen_overflows
 from raft_dissect.cluster.state.newcomers import newcomers
@@ -43,6 +43,7 @@ def concluded(
     if inspected is not None:
         facts = with_inspected_roster(facts, evidence.directory, inspected)
         facts = facts._replace(hosts=host_views(facts, evidence, inspected), confirmed=True)
+        facts = without_refuted_restarts(facts)
     evidence.vantage = capture_point(facts, evidence)
     facts = facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp)
     facts = facts._replace(confirmed=facts.confirmed or bool(facts.rosters), newcomers=(*newcomers(facts, evidence),))

@@ -33,6 +33,19 @@ def host_views(facts: ClusterFacts, evidence: Evidence, inspected: Inspected) ->
     return tuple(view._replace(disconnected=_disconnected(facts, evidence)) for view in views)
 
 
+def without_refuted_restarts(facts: ClusterFacts) -> ClusterFacts:
+    """Drop the restarts that connections suggest for a process which is older than the capture."""
+    processes = ((view, view.facts.process) for view in facts.hosts)
+    ran = {view.server: view.place for view, found in processes if found and found.started_ns < view.first.time_ns}
+    servers = (
+        server._replace(restarts=tuple(place for place in server.restarts if place > ran[server.name]))
+        if server.name in ran
+        else server
+        for server in facts.servers
+    )
+    return facts._replace(servers=tuple(servers))
+
+
 def _disconnected(facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:
     """Return the servers that have just closed a connection to the leader, which is too little for an absence."""
     if (leadership := health(facts).leader) is None:
