@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 _MIN_RETRANSMISSIONS = 10
 _MIN_RETRANSMISSION_RATE = 0.01
 """The fraction of a path's segments at which retransmissions are worth a note. TCP's throughput already suffers."""
+_MEASURABLE_RATE = 0.5
+"""Beyond this, TCP sends so few segments that their share says little about the path."""
 
 
 def packet_loss(facts: ClusterFacts) -> Iterator[Finding]:
@@ -64,6 +66,7 @@ def _finding(name: ServerName, faults: Sequence[LinkFault]) -> Finding:
     peers = tuple(dict.fromkeys(end for fault in faults for end in (fault.sender, fault.receiver) if end != name))
     lost = sum(fault.times for fault in faults)
     rate = lost / sum(fault.times / (fault.loss_rate or 1) for fault in faults)
+    loss = "heavy packet loss" if rate > _MEASURABLE_RATE else f"packet loss of about {100 * rate:.0f} %"
     if len(peers) > 1:
         where, check = f"at {server(name)}, on its links to {servers(peers)}", f"the interface of {server(name)}"
     else:
@@ -72,7 +75,7 @@ def _finding(name: ServerName, faults: Sequence[LinkFault]) -> Finding:
         severity="warning",
         kind="retransmissions",
         description=Description(
-            f"packet loss of about {100 * rate:.0f} % {where}",
+            f"{loss} {where}",
             f"{counted(lost, 'segment')} arrived only when retransmitted",
         ),
         advice=Advice(f"check {check} for errors and drops, for example with `ip -s link`"),

@@ -327,6 +327,9 @@ def _about_behind(facts: ClusterFacts, name: ServerName, findings: Sequence[Find
     kinds = {finding.kind for finding in own if _is_about_catch_up(finding)}
     if remedy := next(filter(None, (KINDS[kind].remedy for kind in sorted(kinds))), None):
         return _about(name, remedy)
+    for view in facts.hosts:
+        if view.server is not None and view.has_slow_link and name in dict(view.slow_peers):
+            return Step(f"the link of {server(view.server)} is too slow to keep {server(name)} up to date", "")
     action = "check its disk, its log and the bandwidth to it"
     backlogs = (backlog for backlog in facts.backlogs if backlog.follower == name)
     is_progressing = any(backlog.seconds_left or backlog.evidence == "transfer" for backlog in backlogs)

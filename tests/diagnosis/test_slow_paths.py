@@ -33,6 +33,18 @@ def test_a_follower_that_requests_votes_is_not_blamed_by_a_leader_whose_paths_ar
     found = line("saturated-uplink.campaign")
     assert "at server node3 first" in found
     assert "unresponsive" not in found
+    assert "the link of server node3 is too slow to keep server node1 up to date" in found
+    assert "its disk" not in found
+
+
+def test_a_few_delayed_kilobytes_are_no_large_transfer():
+    """The same check at node1, which receives 13 KB in 4 s."""
+    assert "transfer" not in line("saturated-uplink.follower")
+
+
+def test_a_path_that_delivers_does_not_lose_all_packets():
+    """The leader's switch port passes 20 packets a second, and a third of the writes succeed."""
+    assert "heavy packet loss between" in line("policed-port")
 
 
 def test_a_member_behind_a_throttled_port_does_not_call_its_peer_hung():

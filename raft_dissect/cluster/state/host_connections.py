@@ -8,6 +8,7 @@ from raft_dissect.cluster.facts.hosts import Attempts, HostView
 from raft_dissect.cluster.state.writes import is_recent, least_round_trip
 from raft_dissect.cluster.thresholds import MIN_REFUSALS, RECENT_NS
 from raft_dissect.observed.client_activity import LONG_NS
+from raft_dissect.observed.saturation import MIN_TRANSFER_BYTES
 from raft_dissect.observed.slow_writes import SLOW_NS
 from raft_dissect.util.addresses import canonical, is_loopback, split
 from raft_dissect.util.units import SECOND_NS
@@ -245,7 +246,7 @@ def _transfer_from(
         for client, address, route in observations.all_routes()
         if client in peers and split(address) in addresses
         for connection in route.open
-        if connection.end is None and (run := connection.saturation) is not None
+        if connection.end is None and (run := connection.saturation) is not None and run.bytes >= MIN_TRANSFER_BYTES
         if end_ns - run.last_ns < _SHORT_NS <= run.last_ns - max(run.first.time_ns, connection.served.last_ns)
     )
     return next(senders, None)
