@@ -173,10 +173,10 @@ def _uncounted(facts: ClusterFacts, members: Quorum) -> Step | None:
 
 
 def _of_follower(facts: ClusterFacts, view: HostView) -> Step | None:
-    return _other_id(view) or _own_cluster(view) or _misdirected(facts, view)
+    return _other_id(view) or _own_cluster(view) or misdirected(facts, view)
 
 
-def _misdirected(facts: ClusterFacts, view: HostView) -> Step | None:
+def misdirected(facts: ClusterFacts, view: HostView) -> Step | None:
     """Return the doubt about a peer that keeps responding to a follower. Late responses to a former leader soon end."""
     if view.server is None or any(leadership.leader == view.server for leadership in facts.leaders):
         return None

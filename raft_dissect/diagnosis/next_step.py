@@ -179,7 +179,8 @@ def _towards_a_quorum(members: Quorum, direct: Sequence[Finding]) -> Iterator[St
     for finding in (finding for finding in direct if finding not in others):
         if finding not in plain or finding.servers[0] not in missing - stopped:
             yield Step(finding.summary, finding.action, is_direct=True)
-    if missing - stopped:
+    paused = {absence.server for absence in members.missing if absence.evidence == "host"}
+    if missing - stopped - paused:
         yield _restore(members)
     yield from (step._replace(is_direct=True) for step in _grouped(others))
 

@@ -43,11 +43,13 @@ _HEARTBEATS_NS = 5 * SECOND_NS
 _HTTP_OK = 200
 _SKEW_SECONDS = 10
 """LXD and Incus store a heartbeat time every 10 s, and call a member offline when theirs is 20 s old."""
+_CHECK_DNS = Advice("check DNS and /etc/hosts on every member")
 
 
 def peer_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     """Yield what one host has found out about all members, its own included."""
     yield from _addresses(facts, view)
+    yield from _wrong_records(facts, view)
     yield from _failed_probes(facts, view)
     yield from _black_holes(facts, view)
     yield from _unanswered_clients(facts, view)
@@ -76,11 +78,31 @@ def _addresses(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
         if member.resolved == ():
             summary = f"{server(name)} has a name that does not resolve ({host})"
             text = Description(summary, f"the lookup failed on {_origin(view)}")
-            yield _warning("name_unresolved", [name], text, Advice("check DNS and /etc/hosts on every member"))
+            yield _warning("name_unresolved", [name], text, _CHECK_DNS)
         elif is_bound or (is_remote and is_loopback(host) and not is_sending(facts, name)):
             summary = f"{server(name)} has the loopback address {member.hosts[0]}"
             text = Description(summary, "members on other hosts cannot connect to it")
             yield _warning("misconfigured", [name], text, Advice(leave_loopback(member)))
+
+
+def _wrong_records(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
+    """Yield the names that one host resolves to a wrong address. That of a stand-by or a spare affects only it."""
+    members, leadership = dict(facts.listed), facts.current_leader
+    own = [] if view.server is None or view.server in view.same_address else [view.server]
+    if view.same_address:
+        addresses = [members[name].address for name in view.same_address]
+        summary = (
+            f"{_origin(view)} resolves {listed(addresses)} to the same host, {members[view.same_address[0]].hosts[0]}"
+        )
+        others = [name for name in view.same_address if name not in voters_of(facts)]
+        yield _warning("misconfigured", others or (*view.same_address, *own), Description(summary), _CHECK_DNS)
+    elif view.misresolved and leadership is not None:
+        tried = [f"{split(members[name].address)[0]} ({members[name].hosts[0]})" for name in view.misresolved]
+        summary = (
+            f"{_origin(view)} cannot reach {listed(tried)}, and resolves no member's name to the address from which "
+            f"the leader sends ({server(leadership.leader)})"
+        )
+        yield _warning("misconfigured", (*view.misresolved, *own), Description(summary), _CHECK_DNS)
 
 
 def leave_loopback(member: Member) -> str:
@@ -203,6 +225,8 @@ def _failed_probe(facts: ClusterFacts, view: HostView, name: ServerName, probe: 
         origin = "its own host" if name == view.server else _origin(view)
         fault, detail = f"cannot be reached from {origin}", _UNREACHED[probe.outcome]
         action = "check its host, its address and the firewalls on the path"
+        if resolved := dict(facts.listed)[name].resolved:
+            action = f"check its host, the firewalls on the path, and that {listed(resolved, 'or')} is its address"
         if probe.outcome == "rejected":
             action = f"open port {split(probe.address)[1]} in the firewall on its host, or on the path to it"
     elif probe.is_closed:

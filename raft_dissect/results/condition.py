@@ -16,7 +16,7 @@ from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
-from raft_dissect.diagnosis.doubts import first_doubt, unexplained_delay
+from raft_dissect.diagnosis.doubts import first_doubt, misdirected, unexplained_delay
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import short_uptimes, stuck_connections, unusual_paths
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
@@ -265,7 +265,7 @@ def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool
     if has_fault:
         returned = just_back(facts, findings) if facts.hosts else ()
         steps = *slow_path(facts, findings), unexplained_delay(facts, findings), unaccounted_members(facts), *returned
-        return [step.text for step in steps if step]
+        return [step.text for step in (*steps, *(misdirected(facts, view) for view in facts.hosts)) if step]
     return [
         *_slow_followers(facts, findings),
         *clues(facts, findings),

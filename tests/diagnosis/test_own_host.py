@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from raft_dissect.values.host import Load
-from tests.support.build.hosts import RUNNING, SECOND, host, write_inspected
+from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, SECOND, host, write_inspected
 from tests.support.build.packets import START
 from tests.support.build.scripts import address
 from tests.support.drive.command import run
@@ -99,3 +99,22 @@ def test_the_empty_results_of_lxd_are_not_taken_for_failures():
 def test_a_quorum_that_needs_a_lagging_voter_does_not_seem_to_work():
     """Server 2 is stopped, and the path to server 3 drops large packets. Every write times out."""
     assert "2/3 voters up, 1 lagging; commits wait for a lagging voter" in recorded("mtu-and-down")
+
+
+@pytest.mark.parametrize(("role", "state"), [("voter", "degraded"), ("spare", "unknown")])
+def test_two_names_with_one_address_are_named(capture, role, state):
+    """A spare degrades no cluster, but the responses from that host may be its own."""
+    roles = "voter", "voter", "voter", role
+    line = run("health", capture(named(host(1, roles, {}), 1, 2, 3, 3), LEADING)).out
+    assert "server node1 resolves node3.test:9001 and node4.test:9001 to the same host, 10.0.0.3" in line
+    assert line.startswith(state)
+
+
+def test_a_failed_probe_of_a_name_shows_the_address_that_it_tried(capture):
+    facts = named(host(2, probes={3: "timeout"}), 1, 2, 77)
+    assert "and that 10.0.0.77 is its address" in run("health", capture(facts, FOLLOWING)).out
+
+
+def test_a_paused_sole_voter_is_named_once(capture):
+    line = run("health", capture(host(1, ("voter", "spare"), process=RUNNING._replace(is_paused=True)))).out
+    assert ("is paused" in line, "is hung" in line) == (True, False)

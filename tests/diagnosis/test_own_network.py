@@ -119,3 +119,16 @@ def test_a_process_that_is_older_than_the_capture_has_not_restarted():
     """The leader's host corrupts its TLS records, so that all its connections are closed within seconds."""
     (facts,) = analyze(TEST_DATA / "services/corrupted-records.pcapng.xz").all_clusters
     assert [server.restarts for server in facts.servers] == [(), (), ()]
+
+
+@pytest.mark.parametrize("name", ["dead-record", "dead-record.probed"])
+def test_a_wrong_record_for_the_leader_does_not_make_it_unreachable(name):
+    """On this follower alone, /etc/hosts gives the leader's name an unused address. The leader is 10.77.0.1."""
+    found = line(name)
+    assert "cannot reach node1.lab.test (10.77.0.77), and resolves no member's name to the address" in found
+    assert [words for words in ("unreachable", "cannot be reached", "; 0/3") if words in found] == []
+
+
+def test_the_member_that_gets_misdirected_clients_and_responses_points_at_the_name():
+    """On node1, /etc/hosts gives the leader's name the address of this follower."""
+    assert "check where the leader's address leads on server node1.lab.test" in line("duplicate-record.receiver")

@@ -97,6 +97,15 @@ class HostView(NamedTuple):
     """The peers to which the host's kernel measures a high round-trip time, and that time in seconds."""
     shadowed: tuple[ServerName, ...] = ()
     """The peers whose addresses this host has too, so that its packets for them never leave it."""
+    same_address: tuple[ServerName, ...] = ()
+    """The members that have the same address and port as another one, after this host has resolved their names."""
+    misresolved: tuple[ServerName, ...] = ()
+    """The voters that this host fails to reach by name, while its leader sends from an address that no name has."""
+
+    @property
+    def misled(self) -> tuple[ServerName, ...]:
+        """The peers to which this host's packets may not be addressed, so that a failure says nothing about them."""
+        return tuple(name for name in (*self.shadowed, *self.same_address, *self.misresolved) if name != self.server)
 
     @property
     def unrouted(self) -> tuple[ServerName, ...]:

@@ -79,7 +79,7 @@ def _rejected_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) -
     own = [lost for lost in facts.unreached if lost.sender == view.server]
     refusing = (lost.receiver for lost in own if lost.kind == "refused" and lost.traced >= MIN_REFUSALS)
     captured, here = {lost.receiver for lost in own if lost.captured}, evidence.hosts(view.server)
-    rebound = {*view.shadowed, *(found.server for found in facts.rebindings)}  # this host may have taken that address
+    rebound = {*view.misled, *(found.server for found in facts.rebindings)}  # this host may have taken that address
     names = tuple(
         name
         for name in dict.fromkeys(refusing)

@@ -10,6 +10,7 @@ from raft_dissect.cluster.state.host_connections import with_connections
 from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.rosters import listed_servers
 from raft_dissect.cluster.thresholds import QUEUED_SECONDS, RECENT_NS, STABLE_NS
+from raft_dissect.util.addresses import split
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
@@ -71,7 +72,7 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
     own = facts.own and _local_server(facts.own, listed, evidence)
     # These two addresses lead to other hosts than their members', so their probes show nothing about them.
     misled = (facts.own.address, facts.address_instead) if facts.own and facts.address_instead else ()
-    tested = (probe for probe in facts.probes or () if probe.address not in (*misled, *facts.shadowed))
+    tested = (probe for probe in facts.probes or () if probe.address not in misled)
     probes = tuple((names[probe.address], probe) for probe in tested if probe.address in names)
     age_ns = STABLE_NS if facts.process is None else max(end_ns - facts.process.started_ns, 0)
     young_seconds = age_ns / SECOND_NS if age_ns < STABLE_NS else None
@@ -101,6 +102,7 @@ def _attributed(view: HostView, facts: ClusterFacts, observations: Observations)
     """Keep what a host shows about its peers. A failed probe counts only if routes, addresses and links worked."""
     if any(_exchanges_messages(facts, view, name) for name in view.unrouted):
         view = view._replace(missing_routes=MissingRoutes())  # routing rules treat the inspecting process differently
+    view = view._replace(same_address=_same_address(facts.listed), misresolved=_misresolved(facts, view))
     rebound = {name for found in facts.rebindings if found.is_proven and not found.is_over for name in found.servers}
     losses = (loss for _, _, route in observations.all_routes() for loss in route.losses)
     is_lossy = any(view.place.time_ns - loss.place.time_ns <= RECENT_NS for loss in losses)
@@ -108,11 +110,32 @@ def _attributed(view: HostView, facts: ClusterFacts, observations: Observations)
     probes = tuple(
         (name, probe)
         for name, probe in view.probes
-        if name not in view.without_port
+        if name not in (*view.without_port, *view.misled)
         if probe.outcome == "responded" or (name not in view.unrouted and rebound.isdisjoint((name, view.server)))
         if not (probe.outcome in ("timeout", "stalled") and is_lossy and is_sending(facts, name))
     )
     return view._replace(probes=probes, reopened=tuple(found for found in view.reopened if found[0] not in rebound))
+
+
+def _same_address(listed: Sequence[ListedServer]) -> tuple[ServerName, ...]:
+    """Return the first group of members that a resolver has given one address. No two servers can listen there."""
+    groups: dict[tuple[frozenset[str], str], list[ListedServer]] = {}
+    for entry in listed:
+        groups.setdefault((frozenset(entry.member.hosts), split(entry.member.address)[1]), []).append(entry)
+    shared = (group for group in groups.values() if group[1:] and any(member.resolved for _, member in group))
+    return tuple(name for name, _ in next(shared, ()))
+
+
+def _misresolved(facts: ClusterFacts, view: HostView) -> tuple[ServerName, ...]:
+    """Return the voters of which one is probably the leader. One with a second address would get responses."""
+    leadership = facts.current_leader
+    if leadership is None or leadership.leader in dict(facts.listed) or view.server in (None, leadership.leader):
+        return ()
+    failed = {lost.receiver for lost in facts.unreached if lost.ended is None}
+    failed |= {name for name, probe in view.probes if probe.outcome != "responded"}
+    names = [name for name, member in facts.listed if member.role == "voter" and member.resolved and name in failed]
+    is_responding = view.server is not None and is_sending(facts, view.server)
+    return () if is_responding else tuple(name for name in names if name != view.server)
 
 
 def _exchanges_messages(facts: ClusterFacts, view: HostView, peer: ServerName) -> bool:

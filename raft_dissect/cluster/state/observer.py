@@ -158,7 +158,7 @@ class Observers:
         self._delayed = {view.server for view in facts.hosts if view.has_slow_link}
         """The inspected servers whose heartbeats may be so late that healthy followers request votes."""
         self._singled_out = {name for view in facts.hosts for name in singled_out(facts, view)}
-        self._shadowed = {name for view in facts.hosts for name in view.shadowed}
+        self._misled = {name for view in facts.hosts for name in view.misled}
         self._stuck = {(view.server, peer) for view in facts.hosts for peer in view.unacknowledging}
         """The links on which an inspected host's kernel keeps retransmitting. A short capture may not show that."""
         self._outages: dict[ServerName, dict[ServerName, list[Outage]]] = {}
@@ -171,7 +171,7 @@ class Observers:
         """Return the observable part of an episode, with the outcomes for both addresses and for the observer."""
         if episode.evidence in ("host", "probe"):
             return episode  # neither depends on the capture, or on a connection that the peer opens
-        if episode.server in self._shadowed:
+        if episode.server in self._misled:
             return episode.observing("address rebound", "observer rebound")
         by_host = self._by_its_host(episode)  # dropped packets do not change what the host shows
         episode = by_host or episode

@@ -78,7 +78,8 @@ def members_up(members: Quorum, *, leads: bool) -> str:
         up += f", {len(members.unseen)} unknown" if members.unseen else ""
         return f"{up}; there may be more outside the capture"
     if members.unseen:
-        up = f"{'at least ' * bool(members.up)}{up}; {counted(len(members.unseen), kind)} not visible in the capture"
+        least = "at least " if members.up or leads else ""
+        up = f"{least}{up}; {counted(len(members.unseen), kind)} not visible in the capture"
         if leads or not members.lacking:
             return up
     if not members.all_vote:
