@@ -102,7 +102,8 @@ def _wrong_records(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
             f"{_origin(view)} cannot reach {listed(tried)}, and resolves no member's name to the address from which "
             f"the leader sends ({server(leadership.leader)})"
         )
-        yield _warning("misconfigured", (*view.misresolved, *own), Description(summary), _CHECK_DNS)
+        advice = Advice(f"{_CHECK_DNS.action}, or the firewalls if the leader has both addresses")
+        yield _warning("misconfigured", (*view.misresolved, *own), Description(summary), advice)
 
 
 def leave_loopback(member: Member) -> str:
