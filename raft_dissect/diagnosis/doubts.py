@@ -173,7 +173,7 @@ def _uncounted(facts: ClusterFacts, members: Quorum) -> Step | None:
 
 
 def _of_follower(facts: ClusterFacts, view: HostView) -> Step | None:
-    return _other_id(view) or _own_cluster(view) or misdirected(facts, view)
+    return _other_id(view) or _own_cluster(view) or _outdated_role(view) or misdirected(facts, view)
 
 
 def misdirected(facts: ClusterFacts, view: HostView) -> Step | None:
@@ -200,6 +200,13 @@ def _other_id(view: HostView) -> Step | None:
         "the member list has another id at this member's address, so this member's vote may not count",
         "run `sudo raft-dissect disk` before you stop any voter",
     )
+
+
+def _outdated_role(view: HostView) -> Step | None:
+    """Return the doubt about a follower that is listed as a spare. A leader sends nothing to those."""
+    if not view.is_spare:
+        return None
+    return Step("its member list has it as a spare, so the roles are changing or outdated", "capture for longer")
 
 
 def _own_cluster(view: HostView) -> Step | None:

@@ -247,7 +247,7 @@ def _local_members(own: Member, members: Sequence[Member], is_local: Callable[[s
     port = split(own.address)[1]
     for member in members:
         hosts = (canonical(host) for host in ip_addresses(member) if not is_loopback(host))
-        if member.address != own.address and split(member.address)[1] == port and any(map(is_local, hosts)):
+        if {*member.hosts} != {*own.hosts} and split(member.address)[1] == port and any(map(is_local, hosts)):
             yield member
 
 
@@ -273,6 +273,7 @@ def _entry(wanted: Member, members: Sequence[Member]) -> Member | None:
 
 
 def _from_directory(folder: str) -> HostFacts:
+    is_list_newer = _is_list_newer(folder)  # before it is read, because the server may replace an old list meanwhile
     directory = read_small_files(folder)
     own, term = directory.own, newest_metadata(directory).term
     files = directory.having(MemberFile)
@@ -281,7 +282,7 @@ def _from_directory(folder: str) -> HostFacts:
         # Only the addresses count. A host that once ran alone has the same id as the cluster's first member.
         seeds = tuple(member._replace(role=None, id=None) for member in listed)
         return HostFacts(seeds, own=own, is_joining=True, term=term)
-    facts = _with_members(directory, listed)._replace(term=term, term_seconds=_term_seconds(folder))
+    facts = _with_members(directory, listed, is_list_newer)._replace(term=term, term_seconds=_term_seconds(folder))
     if own is not None and facts.own is not None and own.address != facts.own.address and is_place(own.address):
         occupant = next((member for member in facts.members if member.address == own.address), None)
         if occupant is not None:
@@ -300,7 +301,7 @@ def _term_seconds(folder: str) -> int | None:
     return int(time.time() - max(times)) if times and max(times) <= time.time() else None
 
 
-def _with_members(directory: Directory, listed: tuple[Member, ...]) -> HostFacts:
+def _with_members(directory: Directory, listed: tuple[Member, ...], is_list_newer: bool) -> HostFacts:
     """Read the members, and choose between the Raft log and the product's list (`cluster.yaml` or `local.db`).
 
     The list lags behind the log by up to 30 s. But a spare or a removed member receives no entries, not even the one
@@ -315,7 +316,7 @@ def _with_members(directory: Directory, listed: tuple[Member, ...]) -> HostFacts
     in_log = own and _entry(own, logged)
     is_idle = own is not None and all(member.id for member in listed) and (in_list is None or in_list.role == "spare")
     has_voters = any(member.role == "voter" for member in logged)
-    if listed and is_idle and has_voters and (in_log is None or in_log.role == "spare" or _is_list_newer(folder)):
+    if listed and is_idle and has_voters and (in_log is None or in_log.role == "spare" or is_list_newer):
         return HostFacts(listed, own=in_list or own)
     return HostFacts(logged, configuration.log_index, in_log or own)
 
@@ -328,9 +329,11 @@ def _completed(member: Member, listed: Sequence[Member]) -> Member:
 
 def _is_list_newer(folder: str) -> bool:
     is_lxd = os.path.basename(folder) == LXD_RAFT_DIRECTORY
-    written_ns = os.lstat(os.path.join(folder, f"../{LXD_DATABASE}" if is_lxd else CLUSTER)).st_mtime_ns
-    segments = filter(SEGMENT_NAME.fullmatch, os.listdir(folder))
-    return all(os.lstat(os.path.join(folder, name)).st_mtime_ns < written_ns for name in segments)
+    with suppress(OSError):  # there is no list, or the server has just closed a segment
+        written_ns = os.lstat(os.path.join(folder, f"../{LXD_DATABASE}" if is_lxd else CLUSTER)).st_mtime_ns
+        segments = filter(SEGMENT_NAME.fullmatch, os.listdir(folder))
+        return all(os.lstat(os.path.join(folder, name)).st_mtime_ns < written_ns for name in segments)
+    return False
 
 
 @contextmanager

@@ -118,3 +118,9 @@ def test_a_failed_probe_of_a_name_shows_the_address_that_it_tried(capture):
 def test_a_paused_sole_voter_is_named_once(capture):
     line = run("health", capture(host(1, ("voter", "spare"), process=RUNNING._replace(is_paused=True)))).out
     assert ("is paused" in line, "is hung" in line) == (True, False)
+
+
+def test_a_follower_that_its_own_list_calls_a_spare_does_not_vouch_for_the_cluster(capture):
+    """The list is from the time of its join, and lacks the third voter."""
+    line = run("health", capture(host(2, ("voter", "spare"), configuration_index=None), FOLLOWING)).out
+    assert line.startswith("unknown: server node2 follows the leader, server node1, but its member list has it as a")

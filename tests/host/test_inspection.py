@@ -47,6 +47,22 @@ def test_the_roles_at_member_3(tmp_path, monkeypatch, logged, listed, is_list_ne
     assert (facts.members, facts.own.id) == (believed, 3)
 
 
+def test_an_old_list_is_not_believed_because_it_was_replaced_after_it_had_been_read(tmp_path, monkeypatch):
+    def read_log(_):
+        (tmp_path / "cluster.yaml").write_text("".join(f"- {as_yaml(member)}" for member in VOTING))
+        return Configuration(9, VOTING)
+
+    monkeypatch.setattr(inspection, "stored_configuration", read_log)
+    monkeypatch.setattr(inspection, "_with_damage", lambda facts, *_: facts)
+    (tmp_path / "info.yaml").write_text(as_yaml(VOTING[2]).replace("\n  ", "\n"))
+    (tmp_path / "cluster.yaml").write_text("".join(f"- {as_yaml(member)}" for member in DEMOTED))
+    (tmp_path / "open-1").touch()
+    os.utime(tmp_path / "cluster.yaml", (1, 1))
+    os.utime(tmp_path / "open-1", (2, 2))
+    ((facts, _),) = inspections(Target(folder=str(tmp_path)))
+    assert facts.members == VOTING
+
+
 @pytest.mark.parametrize(
     ("files", "expected"),
     [
