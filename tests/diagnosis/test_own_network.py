@@ -132,3 +132,10 @@ def test_a_wrong_record_for_the_leader_does_not_make_it_unreachable(name):
 def test_the_member_that_gets_misdirected_clients_and_responses_points_at_the_name():
     """On node1, /etc/hosts gives the leader's name the address of this follower."""
     assert "check where the leader's address leads on server node1.lab.test" in line("duplicate-record.receiver")
+
+
+def test_a_response_that_is_lost_too_does_not_prove_a_firewall():
+    """A router has no route to 10.77.0.3, whose packets still arrive."""
+    found = line("missing-route-at-router")
+    assert "server 10.77.0.3 cannot be reached from server 10.77.0.2" in found
+    assert "open its port" not in found

@@ -314,11 +314,14 @@ def _is_selective(outage: Outage, evidence: Evidence) -> bool:
     last_ns = last.time_ns - thresholds.TOGETHER_NS if outage.ended else evidence.end.time_ns
     if evidence.drops.within(first_ns - thresholds.RETRY_NS, last_ns):
         return False  # retransmitted data looks new after a gap in the capture
-    for client, listener in ((outage.sender, outage.receiver), (outage.receiver, outage.sender)):
-        answered = evidence.at_port(listener, "served", client) | evidence.at_port(listener, "refused", client)
-        if answered.within(first_ns, last_ns):
-            return True
-    return _raft_flows(outage, evidence)
+    sender, receiver = outage.sender, outage.receiver
+    served = evidence.at_port(sender, "served", receiver).within(first_ns, last_ns)
+    # The sender's own response may be lost like its attempts. Only the next request shows that it has arrived.
+    if served and evidence.at_port(sender, "sent", receiver).first_from(served.time_ns + 1):
+        return True
+    refused = evidence.at_port(receiver, "refused", sender) | evidence.at_port(sender, "refused", receiver)
+    answered = evidence.at_port(receiver, "served", sender) | refused
+    return answered.within(first_ns, last_ns) is not None or _raft_flows(outage, evidence)
 
 
 def _attempts(failures: Iterable[Unreached]) -> int:
