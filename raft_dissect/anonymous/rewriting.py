@@ -192,6 +192,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         counters=facts.counters,
         conntrack_percent=facts.conntrack_percent,
         shadowed=tuple(map(pseudonym, facts.shadowed)),
+        silent_gateway=facts.silent_gateway and pseudonym(facts.silent_gateway),
     )
 
 

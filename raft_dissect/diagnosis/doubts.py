@@ -248,13 +248,14 @@ def _unproven_link(facts: ClusterFacts, view: HostView) -> Step | None:
 
 
 def _lost_link(view: HostView) -> Step | None:
-    """Return the doubt about a link that has gone down once. A second time makes it a finding."""
+    """Return the doubt about a fault of the host's network settings or link that has just ended."""
     was_unrouted = view.missing_routes.ended and any(facts.unrouted for facts in view.earlier)
-    if view.server is None or not (view.recent_counts.carrier_losses or was_unrouted):
+    lacked_address = view.facts.has_address and any(facts.has_address is False for facts in view.earlier)
+    if view.server is None or not (view.recent_counts.carrier_losses or was_unrouted or lacked_address):
         return None
     return Step(
-        f"the link or a route of {server(view.server)} failed moments ago",
-        "check its cable, its switch port and its kernel log; capture for longer",
+        f"the link, the address or a route of {server(view.server)} failed moments ago",
+        "check its cable, its switch port, its DHCP client and its kernel log; capture for longer",
     )
 
 

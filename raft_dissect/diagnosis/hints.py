@@ -152,6 +152,11 @@ def unusual_paths(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
     failing |= {name for name, probe in view.probes if probe.outcome in ("timeout", "unreachable")}
     failing |= {name for fault in facts.link_faults if fault.ended is None for name in fault[:2]}
     yield from (*kernel_faults(view), *(kernel_filters(view) if failing else ()))
+    if failing and view.facts.silent_gateway is not None:
+        yield Step(
+            f"the gateway of {server(view.server)}, {view.facts.silent_gateway}, answers no neighbour request",
+            "check `ip route`, and that router",
+        )
     diverted = [name for name, member in facts.listed if member.address in view.facts.diverted]
     if diverted and failing.issuperset(diverted):  # otherwise that interface does lead to the cluster
         yield Step(

@@ -32,22 +32,30 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
     own_devices = {*map(routes.device_of, own_hosts)}
     own_links = [link for link in links if link.ifindex in own_devices]
     facts = _with_neighbours(facts, neighbours, [link.mac for link in own_links])
-    unrouted, diverted = {}, []
+    unrouted, diverted, gateways = {}, [], []
     for member in facts.members:
         hosts = [canonical(host) for host in ip_addresses(member) if "%" not in host]
         found = [route for host in hosts for source in (None, *own_hosts) if (route := routes.route(host, source))]
         if hosts and all(route.ifindex in dead and not route.is_local for route in found):
             unrouted[member.address] = bool(found)
-        if found and not any(route.is_local or route.has_gateway or route.ifindex in own_devices for route in found):
+        if found and not any(route.is_local or route.gateway or route.ifindex in own_devices for route in found):
             diverted.append(member.address)
+        gateways += [route.gateway for route in found if route.gateway]
     return facts._replace(
         is_loopback_down=_LOOPBACK_INDEX in dead,
         unrouted=tuple(unrouted),
         lacks_carrier=bool(unrouted) and all(unrouted.values()),
         diverted=tuple(diverted),
+        silent_gateway=_first_unresolved(gateways, neighbours),
         counters=next(map(kernel_counters, own_links), None),
         conntrack_percent=conntrack_percent(),
     )
+
+
+def _first_unresolved(hosts: Sequence[str], neighbours: Sequence[Neighbour]) -> str | None:
+    """Return a host whose MAC address the kernel has asked for in vain."""
+    unresolved = {entry.host for entry in neighbours if entry.is_unresolved}
+    return next((host for host in hosts if host in unresolved), None)
 
 
 def _with_neighbours(facts: HostFacts, neighbours: Sequence[Neighbour], own_macs: Sequence[bytes]) -> HostFacts:

@@ -263,6 +263,8 @@ class HostFacts(NamedTuple):
     """How full the connection tracking table of the server's network namespace is."""
     shadowed: tuple[str, ...] = ()
     """The addresses of the other members that this host has as well as its own, and at which nothing listens."""
+    silent_gateway: str | None = None
+    """A router on the path to some member that has not answered the host's ARP or IPv6 neighbour requests."""
 
     def lasting(self) -> HostFacts:
         """Return only the member list, which a long recording repeats in each file."""

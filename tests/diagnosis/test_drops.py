@@ -98,3 +98,18 @@ def test_one_good_sample_does_not_clear_a_server_that_cannot_connect_to_itself(h
     line = health((0, host(1)), (8, stuck), (10, host(1)), options=options)
     assert line.startswith("unknown")
     assert "to its own address keeps retransmitting" in line
+
+
+@pytest.mark.parametrize("fault", [{"has_address": False}, {"unrouted": (address(2), address(3))}])
+def test_an_address_or_a_route_that_has_just_come_back_is_a_doubt(health, fault):
+    line = health((0, host(1)), (6, host(1, **fault)), (10, host(1)))
+    assert (line.partition(":")[0], "failed moments ago" in line) == ("unknown", True)
+
+
+def test_a_silent_gateway_is_named_only_if_a_peer_cannot_be_reached(health):
+    def line(probes):
+        facts = host(2, probes=probes, silent_gateway="10.0.0.200")
+        return health((0, facts), (10, facts), packets=())
+
+    assert line({1: "unreachable"}).startswith("unknown: the gateway of server node2, 10.0.0.200, answers no")
+    assert "gateway" not in line({})

@@ -82,3 +82,21 @@ def test_the_address_of_a_peer_on_this_host_is_noticed_unless_its_server_runs_he
         script = f"{listen}{_FACTS}print(numbers(facts.shadowed))"
         command = *network.command(1), sys.executable, "-c", script, *(f"{network.ip(n)}:9000" for n in (1, 2, 3))
         assert subprocess.check_output(command, text=True).strip() == ("[]" if has_listener else "[2]")
+
+
+@pytest.mark.parametrize(
+    ("addressing", "form", "peer"), [("ipv4", "{}:9000", "192.0.2.2"), ("ipv6", "[{}]:9000", "2001:db8::2")]
+)
+def test_a_gateway_that_does_not_resolve_is_noticed(addressing, form, peer):
+    with Network(addressing=addressing) as network:
+        network.add(1)
+
+        def run(*command):
+            return subprocess.check_output([*network.command(1), *command], text=True).strip()
+
+        members = map(form.format, (network.ip(1), peer))
+        inspect = sys.executable, "-c", f"{_FACTS}print(facts.silent_gateway)", *members
+        run("ip", "route", "add", peer, "via", network.ip(9))
+        assert run(*inspect) == "None"
+        run("ip", "neigh", "add", network.ip(9), "dev", "eth0", "nud", "failed")
+        assert run(*inspect) == network.ip(9)

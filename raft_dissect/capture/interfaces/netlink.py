@@ -33,10 +33,12 @@ _LINK_MAC, _LINK_NAME, _LINK_STATISTICS, _LINK_CARRIER_LOSSES, _NEIGHBOUR_MAC = 
 _ERROR_COUNTS = slice(32, 40), slice(40, 48)
 """`rx_errors` and `tx_errors` in `struct rtnl_link_stats64`."""
 _DESTINATION, _SOURCE, _OUTPUT_INTERFACE, _GATEWAY, _VIA = 1, 2, 4, 5, 18
+_FAMILY_BYTES, _IPV4_BYTES = 2, 4
+"""`struct rtvia` has a family before the address, because an IPv4 route can have an IPv6 gateway."""
 _LOCAL = 2
 _TABLE_ENTRY = 0x2000
 """RTM_F_FIB_MATCH: return the matching entry, which names the device of a local address instead of loopback."""
-_PERMANENT = 0x80
+_INCOMPLETE, _FAILED, _PERMANENT = 0x01, 0x20, 0x80
 _BUFFER = 65536
 
 
@@ -64,6 +66,8 @@ class Neighbour(NamedTuple):
     """Empty while it is unresolved."""
     is_static: bool
     """Whether the MAC address is configured, so that it is never resolved."""
+    is_unresolved: bool
+    """Whether the kernel's requests for the MAC address have failed, or still await a response."""
 
 
 class Route(NamedTuple):
@@ -72,7 +76,8 @@ class Route(NamedTuple):
     ifindex: int
     is_local: bool
     """Whether the address belongs to this network namespace."""
-    has_gateway: bool = False
+    gateway: str | None = None
+    """The address of the next hop, unless that is the destination itself."""
 
 
 class NetlinkSocket:
@@ -136,6 +141,7 @@ class RouteSocket(NetlinkSocket):
                 socket.inet_ntop(family, attribute(body, _NEIGHBOUR.size, _DESTINATION)),
                 attribute(body, _NEIGHBOUR.size, _NEIGHBOUR_MAC),
                 bool(state & _PERMANENT),
+                bool(state & (_INCOMPLETE | _FAILED)),
             )
             for _, body in self._request(_GET_NEIGHBOUR, _DUMP, bytes(_NEIGHBOUR.size))
             for family, state in [_NEIGHBOUR.unpack_from(body)]
@@ -156,8 +162,9 @@ class RouteSocket(NetlinkSocket):
         interface = attribute(body, _ROUTE.size, _OUTPUT_INTERFACE)
         if not interface:
             return None
-        has_gateway = any(attribute(body, _ROUTE.size, kind) for kind in (_GATEWAY, _VIA))
-        return Route(_INTEGER.unpack(interface)[0], _ROUTE.unpack_from(body)[3] == _LOCAL, has_gateway)
+        hop = attribute(body, _ROUTE.size, _GATEWAY) or attribute(body, _ROUTE.size, _VIA)[_FAMILY_BYTES:]
+        gateway = socket.inet_ntop(socket.AF_INET if len(hop) == _IPV4_BYTES else socket.AF_INET6, hop) if hop else None
+        return Route(_INTEGER.unpack(interface)[0], _ROUTE.unpack_from(body)[3] == _LOCAL, gateway)
 
 
 def _link(body: bytes) -> Link:
