@@ -102,7 +102,9 @@ def _attributed(view: HostView, facts: ClusterFacts, observations: Observations)
     """Keep what a host shows about its peers. A failed probe counts only if routes, addresses and links worked."""
     if any(_exchanges_messages(facts, view, name) for name in view.unrouted):
         view = view._replace(missing_routes=MissingRoutes())  # routing rules treat the inspecting process differently
-    view = view._replace(same_address=_same_address(facts.listed), misresolved=_misresolved(facts, view))
+    # In merged captures, the list has the lookups of only one host.
+    listed = [entry for entry in facts.listed if entry.member in view.facts.members]
+    view = view._replace(same_address=_same_address(listed), misresolved=_misresolved(facts, view, listed))
     rebound = {name for found in facts.rebindings if found.is_proven and not found.is_over for name in found.servers}
     losses = (loss for _, _, route in observations.all_routes() for loss in route.losses)
     is_lossy = any(view.place.time_ns - loss.place.time_ns <= RECENT_NS for loss in losses)
@@ -126,14 +128,14 @@ def _same_address(listed: Sequence[ListedServer]) -> tuple[ServerName, ...]:
     return tuple(name for name, _ in next(shared, ()))
 
 
-def _misresolved(facts: ClusterFacts, view: HostView) -> tuple[ServerName, ...]:
+def _misresolved(facts: ClusterFacts, view: HostView, listed: Sequence[ListedServer]) -> tuple[ServerName, ...]:
     """Return the voters of which one is probably the leader. One with a second address would get responses."""
     leadership = facts.current_leader
     if leadership is None or leadership.leader in dict(facts.listed) or view.server in (None, leadership.leader):
         return ()
     failed = {lost.receiver for lost in facts.unreached if lost.ended is None}
     failed |= {name for name, probe in view.probes if probe.outcome != "responded"}
-    names = [name for name, member in facts.listed if member.role == "voter" and member.resolved and name in failed]
+    names = [name for name, member in listed if member.role == "voter" and member.resolved and name in failed]
     is_responding = view.server is not None and is_sending(facts, view.server)
     return () if is_responding else tuple(name for name in names if name != view.server)
 
