@@ -24,6 +24,7 @@ from raft_dissect.commands.members import load_members
 from raft_dissect.commands.referral import (
     awaits_write,
     began_late,
+    may_flap,
     referred_to_leader,
     sees_all_it_can,
     with_probe_hint,
@@ -346,7 +347,8 @@ def _watch(
         is_conclusive = worst(found) in stop.states or (
             is_final and sees_all_it_can(report, found, detected, needs_write=options.probe)
         )
-        if is_final and (began_late(report, found) or (awaits_write(report, found) and not options.nagios)):
+        is_awaiting = not options.nagios and (awaits_write(report, found) or may_flap(report, found))
+        if is_final and (began_late(report, found) or is_awaiting):
             is_conclusive = False
         if is_late or (is_conclusive and not _is_pending(dissection, options, detected)):
             is_blind = all(each.state == "unknown" and each.leader is None for each in found)

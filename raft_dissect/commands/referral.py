@@ -67,6 +67,21 @@ def sees_all_it_can(
     return is_idle or (leader_to_ask(report, conditions, local) is not None and not lacks_write)
 
 
+def may_flap(report: Report, conditions: tuple[Condition, ...]) -> bool:
+    """Whether a check without a fault has watched a link too briefly, which has often lost its carrier before.
+
+    The kernel does not date those losses, so they are no doubt: they may be months old.
+    """
+    from raft_dissect.cluster.thresholds import MIN_LOSSES, STABLE_NS  # imported lazily: start-up time
+
+    return all(found.state in ("healthy", "unknown") for found in conditions) and any(
+        view.facts.counters.carrier_losses >= MIN_LOSSES and view.place.time_ns - view.first.time_ns < STABLE_NS
+        for facts in report.all_clusters
+        for view in facts.hosts
+        if view.facts.counters is not None
+    )
+
+
 def began_late(report: Report, conditions: tuple[Condition, ...]) -> bool:
     """Whether a check without a fault saw its first heartbeat late. The leader may have paused, and may do so again."""
     return all(found.state in ("healthy", "unknown") for found in conditions) and any(

@@ -9,7 +9,7 @@ from raft_dissect.cluster.state.hosts import voters_of
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.reinstalled import resent_since
 from raft_dissect.cluster.state.writes import current_commit_stalls, current_slow_stores, is_queueing
-from raft_dissect.cluster.thresholds import MIN_LOSSES, STABLE_NS
+from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.diagnosis.commits import awaits_leader
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import has_past_losses, raft_histories
@@ -105,7 +105,7 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     if doubt is not None and not (doubt.kind == "behind" and doubt.server in proven):
         return write_doubt(facts, doubt, leader)
     for view in facts.hosts:
-        if (local := local_doubt(facts, view)) is not None:
+        if (local := local_doubt(view)) is not None:
             return local
         if view.server == follower and (mismatch := _of_follower(facts, view)) is not None:
             return mismatch
@@ -152,13 +152,10 @@ def _unproven_paths(facts: ClusterFacts, view: HostView) -> Step | None:
     if young := [name for name, opened_ns in opened.items() if end_ns - opened_ns < STABLE_NS]:
         action = "unless a start or an election was planned, check the logs; capture for longer"
         return Step(f"its connections with {servers(young)} were opened moments ago", action)
-    if _is_short(facts, view) and (lossy := [name for name, history in histories.items() if has_past_losses(history)]):
+    is_short = end_ns - view.first.time_ns < STABLE_NS
+    if is_short and (lossy := [name for name, history in histories.items() if has_past_losses(history)]):
         return Step(f"the packet loss to {servers(lossy)} may recur", "capture for longer")
     return None
-
-
-def _is_short(facts: ClusterFacts, view: HostView) -> bool:
-    return (facts.end or view.place).time_ns - view.first.time_ns < STABLE_NS
 
 
 def _uncounted(facts: ClusterFacts, members: Quorum) -> Step | None:
@@ -232,19 +229,9 @@ def _recent_election(facts: ClusterFacts) -> Step | None:
     )
 
 
-def local_doubt(facts: ClusterFacts, view: HostView) -> Step | None:
+def local_doubt(view: HostView) -> Step | None:
     """Return the doubt that a host raises about itself, whatever Raft does."""
-    is_clustered = bool(view.facts.members[1:])
-    link = (_lost_link(view) or _unproven_link(facts, view)) if is_clustered else None
-    return _unaccepted(view) or _stuck_locally(view) or link
-
-
-def _unproven_link(facts: ClusterFacts, view: HostView) -> Step | None:
-    """Return the doubt about a link that has often failed, until it has been watched for a while."""
-    losses = 0 if view.facts.counters is None else view.facts.counters.carrier_losses
-    if view.server is None or losses < MIN_LOSSES or not _is_short(facts, view):
-        return None
-    return Step(f"the link of {server(view.server)} has gone down {losses:,} times in the past", "capture for longer")
+    return _unaccepted(view) or _stuck_locally(view) or (_lost_link(view) if view.facts.members[1:] else None)
 
 
 def _lost_link(view: HostView) -> Step | None:

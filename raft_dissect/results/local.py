@@ -62,7 +62,7 @@ def _judged(facts: ClusterFacts, view: HostView, cluster: Condition, findings: S
     doubt = _write_doubt(facts, name, cluster)
     if doubt is not None:  # a finding about latency has no end, so it counts only while the latest writes are slow
         steps += [Step(finding.summary, finding.action) for finding in findings if _is_slow(finding, name)]
-    doubt = doubt or local_doubt(facts, view) or recent_start(view)
+    doubt = doubt or local_doubt(view) or recent_start(view)
     if state == "healthy" and steps:
         state = "degraded"
     elif state == "healthy" and doubt is not None:

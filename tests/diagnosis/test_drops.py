@@ -2,9 +2,12 @@
 
 import pytest
 
+from raft_dissect.api import analyze
 from raft_dissect.capture.encoding import pcapng_file
+from raft_dissect.commands.referral import may_flap
+from raft_dissect.results.condition import conditions
 from raft_dissect.values.host import KernelCounters
-from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, host, inspected
+from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, host, inspected, write_inspected
 from tests.support.build.scripts import address
 from tests.support.drive.command import run
 
@@ -46,11 +49,23 @@ def test_the_totals_of_another_interface_are_no_increase(health):
     assert health(*counting(ifindex=3, carrier_losses=4)).startswith("healthy")
 
 
-@pytest.mark.parametrize(("seconds", "state"), [(5, "unknown"), (10, "healthy")])
-def test_a_link_that_has_often_failed_is_watched_for_ten_seconds(health, seconds, state):
-    facts = host(1, counters=KernelCounters(carrier_losses=30))
-    packets = LEADING[: len(LEADING) * seconds // 10]
-    assert health((0, facts), (seconds, facts), packets=packets).startswith(state)
+@pytest.mark.parametrize(("losses", "seconds", "continues"), [(30, 5, True), (30, 10, False), (1, 5, False)])
+def test_old_carrier_losses_prolong_a_check_but_leave_it_healthy(tmp_path, losses, seconds, continues):
+    """A monitoring plugin with a short timeout would otherwise report UNKNOWN until the next reboot."""
+    facts = host(1, counters=KernelCounters(carrier_losses=losses))
+    report = analyze(write_inspected(tmp_path, facts, LEADING[: len(LEADING) * seconds // 10], seconds))
+    (found,) = conditions(report)
+    assert (found.state, may_flap(report, (found,))) == ("healthy", continues)
+
+
+def test_a_host_is_not_said_to_share_the_wrong_record_of_another_host(health):
+    def resolving(at, *numbers):
+        pairs = zip(host(at).members, numbers, strict=True)
+        members = tuple(m._replace(address=f"node{m.id}.test:9001", resolved=(f"10.0.0.{n}",)) for m, n in pairs)
+        return host(at, members=members, own=members[at - 1])
+
+    line = health((9, resolving(1, 1, 2, 3)), (10, resolving(2, 3, 2, 3)))
+    assert ("server node2 resolves" in line, "server node1 resolves" in line) == (True, False)
 
 
 @pytest.mark.parametrize(
