@@ -347,7 +347,7 @@ def _watch(
         is_conclusive = worst(found) in stop.states or (
             is_final and sees_all_it_can(report, found, detected, needs_write=options.probe)
         )
-        is_awaiting = not options.nagios and (awaits_write(report, found) or may_flap(report, found))
+        is_awaiting = (awaits_write(report, found) or may_flap(report, found)) and not options.nagios
         if is_final and (began_late(report, found) or is_awaiting):
             is_conclusive = False
         if is_late or (is_conclusive and not _is_pending(dissection, options, detected)):
