@@ -68,7 +68,7 @@ def sees_all_it_can(
 
 
 def may_flap(report: Report, conditions: tuple[Condition, ...]) -> bool:
-    """Whether a check without a fault has watched a link too briefly, which has often lost its carrier before.
+    """Whether a check without a fault should continue, because the host's link has often lost its carrier.
 
     The kernel does not date those losses, so they are no doubt: they may be months old.
     """

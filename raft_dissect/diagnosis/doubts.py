@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.health import is_unstable
+from raft_dissect.cluster.state.health import is_unstable, receivers
 from raft_dissect.cluster.state.hosts import voters_of
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.reinstalled import resent_since
@@ -179,8 +179,8 @@ def misdirected(facts: ClusterFacts, view: HostView) -> Step | None:
         return None
     for flow in facts.traffic:
         is_lasting = (facts.last_seen(flow.sender) or flow.first).time_ns - flow.first.time_ns >= facts.timing.hung_ns
-        is_alone = sum(other.sender == flow.sender for other in facts.traffic) == 1
-        if flow.receiver == view.server and [*flow.messages] == ["AppendEntriesResult"] and is_lasting and is_alone:
+        is_responding = is_lasting and [*flow.messages] == ["AppendEntriesResult"]
+        if is_responding and receivers(facts, flow.sender) == {view.server}:
             return Step(
                 f"{server(flow.sender)} sends its responses to this member instead of the leader",
                 f"check where the leader's address leads on {server(flow.sender)} (DNS, /etc/hosts, NAT rules)",

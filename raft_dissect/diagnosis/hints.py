@@ -154,7 +154,7 @@ def unusual_paths(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
     yield from (*kernel_faults(view), *(kernel_filters(view) if failing else ()))
     if failing and view.facts.silent_gateway is not None:
         yield Step(
-            f"the gateway of {server(view.server)}, {view.facts.silent_gateway}, answers no neighbour request",
+            f"the gateway of {server(view.server)}, {view.facts.silent_gateway}, answers no ARP or NDP request",
             "check `ip route`, and that router",
         )
     diverted = [name for name, member in facts.listed if member.address in view.facts.diverted]

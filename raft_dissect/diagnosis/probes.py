@@ -86,7 +86,7 @@ def _addresses(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
 
 
 def _wrong_records(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
-    """Yield the names that one host resolves to a wrong address. That of a stand-by or a spare affects only it."""
+    """Yield the names that one host resolves to a wrong address. A non-voter's does not degrade the cluster."""
     members, leadership = dict(facts.listed), facts.current_leader
     own = [] if view.server is None or view.server in view.same_address else [view.server]
     if view.same_address:

@@ -53,7 +53,7 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
 
 
 def _first_unresolved(hosts: Sequence[str], neighbours: Sequence[Neighbour]) -> str | None:
-    """Return a host whose MAC address the kernel has asked for in vain."""
+    """Return the first host whose ARP or IPv6 neighbour entry is incomplete or has failed."""
     unresolved = {entry.host for entry in neighbours if entry.is_unresolved}
     return next((host for host in hosts if host in unresolved), None)
 

@@ -129,14 +129,14 @@ def follows(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
         return False
     if any(move.successor == name and move.is_proven and not move.is_over for move in facts.rebindings):
         return False  # no heartbeat reaches it, and in TLS its first request can look like a response
-    if facts.vantage not in (name, leader.leader) and _receivers(facts, name) == {facts.vantage}:
+    if facts.vantage not in (name, leader.leader) and receivers(facts, name) == {facts.vantage}:
         return False  # messages to another follower are no responses to the leader
     if _is_retransmitted_to(facts, name, leader, seen):
         return False  # with slow timers, TCP shows this long before a response is overdue
     return not _is_campaigning(facts, name, leader) or answers_heartbeats(facts, name, leader.leader)
 
 
-def _receivers(facts: ClusterFacts, name: ServerName) -> set[ServerName]:
+def receivers(facts: ClusterFacts, name: ServerName) -> set[ServerName]:
     """Return the servers to which a server has sent readable messages."""
     return {flow.receiver for flow in facts.traffic if flow.sender == name}
 
