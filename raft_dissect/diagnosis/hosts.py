@@ -140,11 +140,14 @@ def _lost_log(view: HostView, name: ServerName) -> Iterator[Finding]:
         text = Description("writes to a Raft log that was deleted", "it loses those entries when it stops")
         advice = Advice("back up the database before any restart, and read `raft-dissect explain membership`")
     elif view.log_fault == "moved":
-        text = Description("runs without its data directory", "the directory was moved, so no segment can be created")
+        text = Description("runs without its data directory", "the directory was moved, replaced or mounted over")
         advice = Advice(
-            "move `database/global` back, and back up the database: a restart may fail",
+            "put the original directory back, and back up the database: a restart may fail",
             "Segments that filled up meanwhile leave a gap in the log, with which the server cannot start.",
         )
+    elif view.log_fault == "incomplete":
+        text = Description("has missing or damaged Raft files", "its next start may fail, or lose entries or its vote")
+        advice = Advice("back up the database before any restart, and restore the files if they were moved")
     elif view.log_fault == "truncated" and view.is_sole_voter:
         text = Description(
             "discarded damaged log segments at a recent start, and is now the only voter",

@@ -80,18 +80,27 @@ def read_directories(path: str, archive: BorrowedFile | None = None) -> list[Dir
 def stored_configuration(folder: str | os.PathLike[str]) -> Configuration | None:
     """Return the newest configuration in a Raft directory; None if there is none. Raises OSError.
 
-    The server may be running. This reads only the batch headers after the newest snapshot, and verifies only the
-    batches that hold a configuration. The result can be uncommitted, and is outdated if the server lags.
+    The server may be running. The result can be uncommitted, and is outdated if the server lags.
     """
-    path = os.fspath(folder)
+    directory = skim_directory(os.fspath(folder))
+    return directory and directory.stored_log().configuration()
+
+
+def skim_directory(path: str) -> Directory | None:
+    """Read the structure of a log whose server may be running; None if some file is unreadable. Raises OSError.
+
+    This reads only the batch headers after the newest snapshot, and verifies only the batches that hold a
+    configuration. The member files are left out.
+    """
     for _ in range(_READ_ATTEMPTS):
         names = os.listdir(path)
         files: dict[str, Content] = {}
         with suppress(FileNotFoundError):  # the server has closed a segment or replaced a snapshot
             for name in names:
-                if name.endswith(META_SUFFIX) and _is_relevant(name):
+                if snapshots.NAME.fullmatch(name):
+                    files[name] = Data(os.lstat(os.path.join(path, name)).st_size, "unverified")
+                elif name.endswith(META_SUFFIX) and _is_relevant(name):
                     files[name] = _read_file(path, name)
-                    files[name.removesuffix(META_SUFFIX)] = Data(1, "unverified")
             covered = Directory(path, files).stored_log().snapshot_index
             for name in names:
                 match = segments.NAME.fullmatch(name)
@@ -100,7 +109,7 @@ def stored_configuration(folder: str | os.PathLike[str]) -> Configuration | None
                 elif match:  # only its name is needed, to number the open segments
                     files[name] = Segment(name, int(match[1]), int(match[2]))
             is_complete = not any(isinstance(content, Unreadable) for content in files.values())
-            return Directory(path, files).stored_log().configuration() if is_complete else None
+            return Directory(path, files) if is_complete else None
     return None
 
 

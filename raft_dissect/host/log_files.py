@@ -1,39 +1,42 @@
-"""Checks that a running server still has its Raft log. It keeps writing to open files that were deleted or moved."""
+"""Checks that a running server still has its Raft log.
+
+It reads the log only when it starts or sends a snapshot, and keeps writing to open files that were deleted or moved.
+"""
 
 from __future__ import annotations
 
 import os
 import time
 from contextlib import suppress
+from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
 
 from raft_dissect.capture.detection.member_lists import LXD_DATABASE, LXD_RAFT_DIRECTORY
-from raft_dissect.capture.detection.servers import descriptor_targets
+from raft_dissect.capture.detection.servers import named_directories
 from raft_dissect.capture.processes.finding import name_of
 from raft_dissect.disk.segments import NAME as SEGMENT_NAME
-from raft_dissect.disk.sources import SET_ASIDE, stored_configuration
+from raft_dissect.disk.small_files import METADATA_FILES
+from raft_dissect.disk.sources import SET_ASIDE, skim_directory, stored_configuration
+from raft_dissect.disk.startup import LIBRARIES, start
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
     from raft_dissect.capture.detection.servers import LocalServer
     from raft_dissect.values.host import LogFault
 
 _DELETED = " (deleted)"
-_CLOSING_SECONDS = 0.2
-"""A server may remove a segment that it is about to close."""
+_CHANGING_SECONDS = 0.2
+"""The files are inconsistent for a moment while a server closes a segment, or truncates or replaces its log."""
 _SET_ASIDE_SECONDS = 24 * 3600
 
 
 def log_fault(pid: int, folder: str | None) -> LogFault | None:
     """Return what has happened to the log of a process, if anything. Raises OSError if the process exits."""
-    targets = {*descriptor_targets(pid)}
-    segments = {path for path in targets if SEGMENT_NAME.fullmatch(os.path.basename(path).removesuffix(_DELETED))}
-    if deleted := {path for path in segments if path.endswith(_DELETED)}:
-        time.sleep(_CLOSING_SECONDS)
-        return None if deleted.isdisjoint(descriptor_targets(pid)) else "deleted"
-    databases = (os.path.dirname(path) for path in targets if os.path.basename(path) == LXD_DATABASE)
-    expected = [f"/proc/{pid}/root{parent}/{LXD_RAFT_DIRECTORY}" for parent in databases]
-    if segments and any(_is_missing(path, pid) for path in expected):
-        return "moved"
+    if faults := [*_lost_files(pid, folder)]:
+        time.sleep(_CHANGING_SECONDS)
+        if lasting := next((found for found in _lost_files(pid, folder) if found in faults), None):
+            return lasting[0]
     return "truncated" if folder is not None and _has_set_aside(folder) else None
 
 
@@ -45,10 +48,68 @@ def has_forgotten_cluster(server: LocalServer) -> bool:
     return False
 
 
-def _is_missing(path: str, pid: int) -> bool:
-    """Whether LXD or Incus lacks its Raft directory. Another program may have a file of the same name."""
-    is_lxd = name_of(pid).startswith(("lxd", "incus"))
-    return is_lxd and os.path.isdir(os.path.dirname(path)) and not os.path.lexists(path)
+def _lost_files(pid: int, folder: str | None) -> Iterator[tuple[LogFault, str]]:
+    """Yield each fault with the file that shows it, causes first."""
+    files = _open_files(pid)
+    for path, descriptor in files.items():
+        if not SEGMENT_NAME.fullmatch(path.name.removesuffix(_DELETED)):
+            continue
+        if path.name.endswith(_DELETED):
+            yield "deleted", path.name
+        elif any(not _leads_to(home / path.name, descriptor, pid) for home in _homes(pid, path, files)):
+            yield "moved", path.name
+    if folder is not None and (name := _after_missing_file(folder)):
+        yield "incomplete", name
+
+
+def _open_files(pid: int) -> dict[PurePosixPath, str]:
+    """Return the link in /proc for each path that a process has open, as the process sees that path."""
+    files, root = {}, f"{os.readlink(f'/proc/{pid}/root')}/"  # after chroot(), the kernel puts it in front of a path
+    for descriptor in list(os.scandir(f"/proc/{pid}/fd")):
+        with suppress(FileNotFoundError):  # the descriptor was closed
+            files[PurePosixPath("/", os.readlink(descriptor).removeprefix(root))] = descriptor.path
+    return files
+
+
+def _homes(pid: int, segment: PurePosixPath, files: Mapping[PurePosixPath, str]) -> Iterator[PurePosixPath]:
+    """Yield the paths by which a server refers to the directory of an open segment."""
+    name, root, actual = name_of(pid), f"/proc/{pid}/root", segment.parent
+    if not os.path.isdir(f"{root}{actual}"):
+        return  # the path is not that of its own mounts
+    yield actual  # another file system may have been mounted over it
+    if name.startswith(("lxd", "incus")):  # another program may have a file of the same name
+        yield from (path.with_name(LXD_RAFT_DIRECTORY) for path in files if path.name == LXD_DATABASE)
+        return
+    # A rename changes only the inode's time, and the server can then no longer change the directory's content.
+    status, named = os.stat(f"{root}{actual}"), [*named_directories(pid, name)]
+    is_named = any(_leads_to(path / segment.name, files[segment], pid) for path in named)
+    if status.st_ctime_ns > status.st_mtime_ns and not is_named:
+        yield from (path for path in named if path.parent == actual.parent)
+
+
+def _leads_to(path: PurePosixPath, descriptor: str, pid: int) -> bool:
+    """Whether a path may be that of an open file. A symbolic link may leave the process's mounts."""
+    file, *parents = (f"/proc/{pid}/root{part}" for part in (path, *path.parents))
+    with suppress(FileNotFoundError, NotADirectoryError):
+        if os.path.samefile(file, descriptor):
+            return True
+    return any(map(os.path.islink, parents[:-1]))
+
+
+def _after_missing_file(folder: str) -> str | None:
+    """Return a file whose log no library would load whole. Open segments may be half-written, and are not judged."""
+    with suppress(OSError):
+        directory = skim_directory(folder)
+        if directory is None or not (log := directory.stored_log()).last_index:
+            return None
+        if not any(os.path.lexists(os.path.join(folder, name)) for name in METADATA_FILES):
+            return METADATA_FILES[0]
+        if log.lacks_beginning:
+            return log.spans[0].segment.name
+        closed = directory.without([segment.name for segment in directory.open_segments()])
+        failures = [start(closed, library).failure for library in LIBRARIES]
+        return failures[0].file if failures[0] and all(failures) else None
+    return None
 
 
 def _has_set_aside(folder: str) -> bool:

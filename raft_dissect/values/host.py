@@ -41,8 +41,12 @@ ProbeOutcome = Literal["responded", "refused", "stalled", "rejected", "unreachab
 - `no_port`: nothing was sent, because the probing host has no free ephemeral port for that address.
 """
 AioFault = Literal["unsupported", "exhausted"]
-LogFault = Literal["deleted", "moved", "truncated"]
-"""`truncated` means that a start within the last day excluded damaged segments, and all that follow them."""
+LogFault = Literal["deleted", "moved", "incomplete", "truncated"]
+"""
+- `deleted`: an open segment has no file. `moved`: the path of its directory leads elsewhere, or nowhere.
+- `incomplete`: a file that the next start needs is missing or damaged.
+- `truncated`: a start within the last day excluded damaged segments, and all that follow them.
+"""
 Resource = Literal["CPU", "memory", "I/O"]
 
 

@@ -36,7 +36,7 @@ from tests.support.paths import TEST_DATA
         # Member 3's directory is deleted while it runs, so nothing lists the members.
         ("directory-deleted", "server 10.77.0.3 writes to a Raft log that was deleted", "not a member"),
         # The leader's `database/global` is renamed while it runs.
-        ("directory-moved", "move `database/global` back", "healthy"),
+        ("directory-moved", "put the original directory back", "healthy"),
         # At the spare. The only voter tried to leave the cluster, and both members log "no known leader".
         ("voter-removed", "run `health` on a voter", "is leader"),
         # A query crashes each leader. Member 2 was elected during the check, and crashed 4 s after it.

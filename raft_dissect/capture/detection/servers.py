@@ -102,7 +102,8 @@ def inspect(pid: int, *, is_server: bool = False) -> LocalServer | None:
         server = server._replace(stored=stored_members(root, directory), directory=directory)
         has_lost_listener = not server.ports and (name in KNOWN or _has_raft_library(pid))
         return server if server.ports or server.is_standalone or has_lost_listener else None
-    for candidate in _named_directories(pid, name):
+    # A server has no Raft file open after a restart without quorum.
+    for candidate in named_directories(pid, name):
         configured = server._replace(stored=stored_members(root, candidate), directory=candidate)
         # The list of a server that has not joined has no usable entry, and a crash can leave it empty.
         if {own_port(root, candidate), *(port for _, port in configured.member_addresses)} & {*server.ports}:
@@ -138,16 +139,16 @@ def _has_raft_library(pid: int) -> bool:
     return _LIBRARY.search(Path(f"/proc/{pid}/maps").read_bytes()) is not None
 
 
-def _named_directories(pid: int, name: str) -> Iterator[PurePosixPath]:
-    """Candidate Raft directories of a server that has no Raft file open, as after a restart without quorum.
+def named_directories(pid: int, name: str) -> Iterator[PurePosixPath]:
+    """Yield the paths that a server's command line suggests for its Raft directory; they may not exist.
 
     k8s-dqlite specifies the directory with `--storage-dir`, microcluster uses `database` under `--state-dir`, and other
-    programs use `data`.
+    programs use `data`. Raises OSError.
     """
     arguments = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[1:]
     paths = [argument.partition("=")[2] if argument.startswith("-") else argument for argument in arguments]
     for path in paths:
-        if path.startswith("/") and os.path.isdir(f"/proc/{pid}/root{path}"):
+        if path.startswith("/") and not os.path.isfile(f"/proc/{pid}/root{path}"):
             yield from (PurePosixPath(path, below) for below in ("", "database", "data"))
     if name in _DEFAULT_DIRECTORIES:
         yield PurePosixPath(_DEFAULT_DIRECTORIES[name])
