@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.health import is_unstable, receivers
-from raft_dissect.cluster.state.hosts import voters_of
+from raft_dissect.cluster.state.health import health, is_unstable, receivers
+from raft_dissect.cluster.state.hosts import is_sending, voters_of
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.reinstalled import resent_since
 from raft_dissect.cluster.state.writes import current_commit_stalls, current_slow_stores, is_queueing
@@ -111,8 +111,8 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
             return mismatch
         if view.server in (follower, *voters_of(facts)) and (young := recent_start(view)) is not None:
             return young
-        if view.server == leader and (path := _poor_paths(facts, view, members) or _unproven_paths(facts, view)):
-            return path
+        if view.server == leader and (own := _of_leader(facts, view, members)) is not None:
+            return own
     # While the roles are unknown, any server that the leader tries may be a voter.
     tried = () if members.is_known else (failure.receiver for failure in facts.unreached if failure.sender == leader)
     watched = dict.fromkeys((*members.voters, *tried, follower))
@@ -122,6 +122,22 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     return Step(
         f"{servers(unstable)} restarted or disconnected moments ago",
         f"check the log of {servers(unstable)}, unless a restart was planned; capture for longer",
+    )
+
+
+def _of_leader(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | None:
+    return _more_followers(facts, view) or _poor_paths(facts, view, members) or _unproven_paths(facts, view)
+
+
+def _more_followers(facts: ClusterFacts, view: HostView) -> Step | None:
+    """Return the doubt about a leader with more followers than its stored configuration has other members."""
+    followers = {pair.follower for pair in facts.replication if pair.leader == view.server and pair.responded}
+    count = sum(is_sending(facts, name) for name in followers)
+    if not 0 < len(view.facts.members) <= count:
+        return None
+    return Step(
+        f"its files list only {counted(len(view.facts.members), 'member')}, while it has {counted(count, 'follower')}",
+        "unless one is joining, back up the database before any restart, because its log may be incomplete",
     )
 
 

@@ -58,7 +58,7 @@ def _lost_files(pid: int, folder: str | None) -> Iterator[tuple[LogFault, str]]:
             yield "deleted", path.name
         elif any(not _leads_to(home / path.name, descriptor, pid) for home in _homes(pid, path, files)):
             yield "moved", path.name
-    if folder is not None and (name := _after_missing_file(folder)):
+    if folder is not None and (name := _unloadable_file(folder)):
         yield "incomplete", name
 
 
@@ -96,8 +96,8 @@ def _leads_to(path: PurePosixPath, descriptor: str, pid: int) -> bool:
     return any(map(os.path.islink, parents[:-1]))
 
 
-def _after_missing_file(folder: str) -> str | None:
-    """Return a file whose log no library would load whole. Open segments may be half-written, and are not judged."""
+def _unloadable_file(folder: str) -> str | None:
+    """Return a file that keeps every library from loading the whole log. An open one may just be half-written."""
     with suppress(OSError):
         directory = skim_directory(folder)
         if directory is None or not (log := directory.stored_log()).last_index:
@@ -107,8 +107,9 @@ def _after_missing_file(folder: str) -> str | None:
         if log.lacks_beginning:
             return log.spans[0].segment.name
         closed = directory.without([segment.name for segment in directory.open_segments()])
-        failures = [start(closed, library).failure for library in LIBRARIES]
-        return failures[0].file if failures[0] and all(failures) else None
+        starts = (start(closed, library) for library in LIBRARIES)
+        culprits = [found.failure.file if found.failure else next(iter(found.set_aside), None) for found in starts]
+        return culprits[0] if all(culprits) else None
     return None
 
 

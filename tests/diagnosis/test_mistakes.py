@@ -37,6 +37,10 @@ from tests.support.paths import TEST_DATA
         ("directory-deleted", "server 10.77.0.3 writes to a Raft log that was deleted", "not a member"),
         # The leader's `database/global` is renamed while it runs.
         ("directory-moved", "put the original directory back", "healthy"),
+        # The newest closed segment of member 3 is truncated while it runs.
+        ("segment-emptied", "server 10.77.0.3 has missing or damaged Raft files", "no fault"),
+        # The leader's open segments are truncated while it runs. They held the joins of the other two members.
+        ("open-segments-emptied", "its files list only 1 member, while it has 2 followers", "healthy"),
         # At the spare. The only voter tried to leave the cluster, and both members log "no known leader".
         ("voter-removed", "run `health` on a voter", "is leader"),
         # A query crashes each leader. Member 2 was elected during the check, and crashed 4 s after it.

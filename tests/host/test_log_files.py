@@ -81,6 +81,7 @@ _TERM = directories.metadata(1)
     [
         pytest.param(_TERM | _FIRST | _SECOND | _THIRD | _OPEN, None, id="whole"),
         pytest.param(_TERM | _FIRST | _THIRD | _OPEN, "incomplete", id="gap"),
+        pytest.param(_TERM | _FIRST | dict.fromkeys(_SECOND, b"") | _OPEN, "incomplete", id="emptied segment"),
         pytest.param(_TERM | _OPEN, "incomplete", id="no closed segment"),
         pytest.param(_FIRST | _OPEN, "incomplete", id="no metadata"),
         pytest.param(_TERM | _THIRD | directories.snapshot(1, 12, 1, 2, 3), None, id="compacted"),
