@@ -193,6 +193,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         conntrack_percent=facts.conntrack_percent,
         shadowed=tuple(map(pseudonym, facts.shadowed)),
         silent_gateway=facts.silent_gateway and pseudonym(facts.silent_gateway),
+        is_port_taken=facts.is_port_taken,
     )
 
 

@@ -269,9 +269,10 @@ def _not_running(facts: ClusterFacts, view: HostView, name: ServerName) -> Findi
 
 
 def _is_port_taken(view: HostView) -> bool:
-    """Whether the host accepted a probe of its stopped server. A certificate would mean that it has just started."""
+    """Whether a socket or a probe shows a listener. A certificate would mean that the server has just started."""
     own = (probe for name, probe in view.probes if name == view.server and not probe.issuer)
-    return bool(view.facts.has_address) and any(probe.outcome in ("responded", "stalled") for probe in own)
+    is_taken = view.facts.is_port_taken or any(probe.outcome in ("responded", "stalled") for probe in own)
+    return bool(view.facts.has_address) and is_taken
 
 
 def _restart(facts: ClusterFacts, name: ServerName, action: str, reason: str = "") -> Advice:

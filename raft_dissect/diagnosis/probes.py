@@ -304,6 +304,8 @@ def certificate_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]
     issuers = {name: probe.issuer for name, probe in view.probes if probe.issuer}
     advice = Advice("check whether it was reinstalled, or its certificate was replaced")
     for name in view.strangers:
+        if name == view.server and view.is_stopped and name not in issuers:
+            continue  # `not_running`
         if name not in issuers:
             summary = f"another program responds at the address of {server(name)}"
             text = Description(summary, "it does not use TLS, unlike the other members")

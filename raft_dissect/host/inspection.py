@@ -35,6 +35,7 @@ from raft_dissect.host.queues import (
     usable_sockets,
 )
 from raft_dissect.host.routes import with_routes
+from raft_dissect.host.stopped import is_port_taken
 from raft_dissect.util.addresses import canonical, is_loopback, is_place, port_number, split
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint, Member
@@ -158,6 +159,7 @@ def _stored_facts(target: Target) -> HostFacts:
         facts = with_lxd_records(facts, folder)
     if folder is not None and server is None:
         facts = _with_damage(facts, folder, target.disk_seconds)
+        facts = facts._replace(is_port_taken=facts.own is not None and is_port_taken(facts.own.address))
     elif folder is not None and server is not None and not server.sockets:
         facts = facts._replace(blocking_file=_endless_start(folder))
     return facts
@@ -254,7 +256,7 @@ def _local_members(own: Member, members: Sequence[Member], is_local: Callable[[s
 def _has_listener(member: Member) -> bool:
     """Whether a socket in this network namespace is bound to exactly a member's address, as its server's would be."""
     addresses = {(canonical(host), port_number(member.address)) for host in ip_addresses(member)}
-    return any(ends.is_listening and ends.local in addresses for ends in tcp_sockets(os.getpid()).values())
+    return any(ends.is_listening and ends.local in addresses for ends in tcp_sockets("self").values())
 
 
 def _served(member: Member, server: LocalServer) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Finds the data directory of a member whose server is not running."""
+"""Finds the data directory of a member whose server is not running, and what occupies its port."""
 
 from __future__ import annotations
 
@@ -6,9 +6,11 @@ import os
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from raft_dissect.capture.detection.servers import find_servers
+from raft_dissect.capture.processes.finding import WILDCARDS, network_id, tcp_sockets
 from raft_dissect.disk.host import is_in_use, local_directories
 from raft_dissect.disk.sources import read_small_files
-from raft_dissect.util.addresses import is_place, split
+from raft_dissect.util.addresses import canonical, is_place, split
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -28,6 +30,20 @@ def stopped_directories(ports: Collection[int] | None) -> list[str]:
         if own and is_clustered and (not ports or split(own.address)[1] in map(str, ports)) and not is_in_use(folder):
             found.append(folder)
     return found
+
+
+def is_port_taken(address: str) -> bool:
+    """Whether a program that is no Raft server listens at an address. A server may be starting or exiting meanwhile."""
+    host, port = split(address)
+
+    def listeners() -> set[int]:
+        found = ((inode, ends.local) for inode, ends in tcp_sockets("self").items() if ends.is_listening)
+        return {inode for inode, local in found if local[0] in (canonical(host), *WILDCARDS) and str(local[1]) == port}
+
+    if not (before := listeners()):
+        return False
+    servers = (server for server in find_servers().servers if network_id(server.pid) == network_id("self"))
+    return all(port not in map(str, server.ports) for server in servers) and not before.isdisjoint(listeners())
 
 
 def empty_directories() -> list[str]:

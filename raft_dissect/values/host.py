@@ -269,6 +269,8 @@ class HostFacts(NamedTuple):
     """The addresses of the other members that this host has as well as its own, and at which nothing listens."""
     silent_gateway: str | None = None
     """A router on the path to some member that has not answered the host's ARP or IPv6 neighbour requests."""
+    is_port_taken: bool = False
+    """Whether a program that is no Raft server listens at the address of the local server, which is not running."""
 
     def lasting(self) -> HostFacts:
         """Return only the member list, which a long recording repeats in each file."""

@@ -70,7 +70,7 @@ def program_of(process: int) -> str:
     return ""
 
 
-def network_id(process: int) -> int | None:
+def network_id(process: int | str) -> int | None:
     """Identify a process's network namespace; None if the process has exited, or /proc hides it.
 
     Unlike /proc/PID/ns/net, the files under /proc/PID/net need no privileges. Each namespace has its own inodes there.
@@ -134,7 +134,7 @@ def socket_address(data: bytes) -> Address | None:
     return address(family, data[4:8] if family == socket.AF_INET else data[8:24], port)
 
 
-def tcp_sockets(process: int) -> dict[int, Ends]:
+def tcp_sockets(process: int | str) -> dict[int, Ends]:
     """Return the TCP sockets in a process's network namespace, by inode."""
     found: dict[int, Ends] = {}
     for name, family in TCP_TABLES.items():

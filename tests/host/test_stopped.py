@@ -1,0 +1,21 @@
+"""The test process stands in for the program that has a stopped server's port."""
+
+import os
+import socket
+from types import SimpleNamespace
+
+from raft_dissect.host import stopped
+from raft_dissect.host.stopped import is_port_taken
+
+
+def test_a_port_is_taken_only_while_another_program_listens_at_that_address(monkeypatch):
+    servers = []
+    monkeypatch.setattr(stopped, "find_servers", lambda: SimpleNamespace(servers=servers))
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+        assert is_port_taken(f"127.0.0.1:{port}")
+        assert not is_port_taken(f"127.0.0.2:{port}")
+        servers.append(SimpleNamespace(pid=os.getpid(), ports=[port]))  # the server has just started
+        assert not is_port_taken(f"127.0.0.1:{port}")
+    servers.clear()
+    assert not is_port_taken(f"127.0.0.1:{port}")
