@@ -263,10 +263,13 @@ def _lost_link(view: HostView) -> Step | None:
 
 
 def _unaccepted(view: HostView) -> Step | None:
-    """Return the doubt about a server whose local clients hang."""
+    """Return the doubt about a server whose clients hang."""
     process = view.facts.process
-    if view.server is None or process is None or not process.unaccepted:
+    if view.server is None or process is None:
         return None
+    if not process.unaccepted:
+        fault = f"{server(view.server)} is slow to accept connections"
+        return Step(fault, "check its log and its load") if process.listen_queue else None
     return Step(
         f"{server(view.server)} leaves {counted(process.unaccepted, 'connection')} to its UNIX sockets waiting",
         "check its log and its load, and list its local clients with `ss -xp`",

@@ -1,11 +1,15 @@
 """What a member's own host proves outranks what its traffic and its probes suggest."""
 
 from functools import partial
+from io import BytesIO
 
 import pytest
 
+from raft_dissect.api import analyze
+from raft_dissect.capture.encoding import pcapng_file
+from raft_dissect.results.condition import conditions
 from raft_dissect.values.host import Load
-from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, SECOND, host, write_inspected
+from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, SECOND, host, inspected, write_inspected
 from tests.support.build.packets import START
 from tests.support.build.scripts import address
 from tests.support.drive.command import run
@@ -55,6 +59,20 @@ def test_a_stuck_listen_queue_is_a_fault_unless_something_else_explains_it(captu
     process = RUNNING._replace(listen_queue=15, load=Load())._replace(**fields)
     line = run("health", capture(host(1, ("voter",), probes, process=process))).out
     assert ("server node1 has stopped accepting connections (15 in its listen queue)" in line) == is_named
+
+
+def test_one_long_wait_in_the_listen_queue_is_only_a_doubt():
+    waiting = host(1, process=RUNNING._replace(listen_queue=1, load=Load()))
+    items = [inspected(host(1)), *LEADING, inspected(host(1), 9.9), inspected(waiting, 10)]
+    (found,) = conditions(analyze(BytesIO(b"".join(pcapng_file(items, 1)))))
+    assert (found.state, found.has_doubts) == ("unknown", True)
+    assert "slow to accept" in found.reason
+
+
+def test_a_stopped_member_whose_port_is_taken_is_not_told_to_start(capture):
+    line = run("health", capture(host(1, process=None, is_port_taken=True))).out
+    assert "another program listens at its address" in line
+    assert "start it" not in line
 
 
 @pytest.mark.parametrize(

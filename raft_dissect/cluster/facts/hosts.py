@@ -161,12 +161,15 @@ class HostView(NamedTuple):
 
     @property
     def has_stopped_accepting(self) -> bool:
-        """Whether the local server leaves its listen queue alone, although it has descriptors and gets CPU time."""
+        """Whether the local server leaves its listen queue alone, although it has descriptors and gets CPU time.
+
+        A slow server also leaves a connection waiting for a second, but rarely in two inspections in a row.
+        """
         process = self.facts.process
         if process is None or process.load is None or process.is_out_of_files:
             return False
         return (
-            process.listen_queue > 0
+            all(found.listen_queue for found in self.recent_processes[-1 if self.own_probe else -2 :])
             and self.own_probe != "responded"
             and process.load.waiting_percent < _CONTENDED_PERCENT
         )
