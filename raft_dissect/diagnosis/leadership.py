@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.leadership.storms import STORM_ROUNDS, failed_rounds
 from raft_dissect.cluster.state.campaigns import is_known_spare
-from raft_dissect.cluster.state.health import answers_heartbeats
+from raft_dissect.cluster.state.health import answers_heartbeats, times_out_early
 from raft_dissect.diagnosis.findings import Advice, Description, Finding, last_unless_recurring
 from raft_dissect.diagnosis.leaderless import ADVICE
 from raft_dissect.diagnosis.visibility import shows_leaders
@@ -142,7 +142,8 @@ def refused_candidates(facts: ClusterFacts) -> Iterator[Finding]:
         reason, _ = reasons.most_common(1)[0]
         is_spare = is_known_spare(candidate, facts)
         check = f"check that the leader's heartbeats reach {server(candidate)}, and that it is still a cluster member"
-        if any(answers_heartbeats(facts, candidate, leadership.leader) for leadership in facts.leaders[-1:]):
+        leader = facts.leaders[-1].leader if facts.leaders else None
+        if leader and (answers_heartbeats(facts, candidate, leader) or times_out_early(facts, candidate, leader)):
             check = "compare its network latency setting with the leader's, because it times out between heartbeats"
         yield Finding.of(
             "note" if is_spare else "warning",

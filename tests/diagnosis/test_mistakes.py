@@ -4,6 +4,7 @@ import pytest
 
 from raft_dissect.api import analyze
 from raft_dissect.results.condition import conditions
+from tests.support.build.hosts import host, write_inspected
 from tests.support.build.scripts import Script
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
@@ -137,3 +138,17 @@ def test_a_follower_that_times_out_between_heartbeats_is_not_unresponsive():
         ("vain_candidate", True)
     ]
     assert conditions(report)[0].state == "healthy"
+
+
+@pytest.mark.parametrize(("interval", "is_missing"), [(100, False), (1000, True)])
+def test_vote_requests_show_a_third_member_missing_heartbeats_only_if_they_are_rarer(tmp_path, interval, is_missing):
+    """At server 2, which gets a heartbeat every 500 ms. Server 3 keeps requesting pre-votes."""
+    script = Script(handshakes=False)
+    for time in range(0, 10_000, 100):
+        if time % 500 == 0:
+            script.at(time).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
+        if time % interval == 0:
+            script.at(time + 50).request_vote(3, 2, 3, pre=1).vote(2, 3, 2, 0, pre=1)
+    report = analyze(write_inspected(tmp_path, host(2), script.packets()))
+    assert bool(report.all_clusters[0].absences) == is_missing
+    assert any("network latency setting" in finding.advice for finding in report.findings) != is_missing

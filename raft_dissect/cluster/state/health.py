@@ -10,11 +10,13 @@ from raft_dissect.cluster.thresholds import (
     GONE_NS,
     IN_FLIGHT_NS,
     JUST_NOW_NS,
+    MIN_REFUSALS,
     RETRY_NS,
     STABLE_NS,
     STARTING_NS,
     TOGETHER_NS,
 )
+from raft_dissect.util.percentiles import median
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -151,6 +153,19 @@ def answers_heartbeats(facts: ClusterFacts, name: ServerName, leader: ServerName
         if (pair.leader, pair.follower) == (leader, name) and pair.answered and not pair.unanswered
         if pair.heartbeat_seconds is not None and pair.heartbeat_seconds.max * 1e9 <= slack_ns
     )
+
+
+def times_out_early(facts: ClusterFacts, name: ServerName, leader: ServerName) -> bool:
+    """Whether a server requests votes more often than the leader sends heartbeats, so that it does even if they arrive.
+
+    The election timeout must be several times the heartbeat interval.
+    """
+    beats = [
+        pair.heartbeat_seconds.p50 for pair in facts.replication if pair.leader == leader and pair.heartbeat_seconds
+    ]
+    rounds = [election.place.time_ns for election in facts.elections if election.candidate == name]
+    pauses = [later - earlier for earlier, later in pairwise(rounds)]
+    return bool(beats) and len(pauses) >= MIN_REFUSALS and median(pauses) < min(beats) * 1e9
 
 
 def _is_campaigning(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
