@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.state.writes import stalls_commits
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.clients import quoted
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
@@ -66,10 +67,14 @@ def _is_deposed(facts: ClusterFacts, name: ServerName, since: Place) -> bool:
     return changed or any(gap.last > since for gap in facts.leaderless)
 
 
-def _committing_ns(facts: ClusterFacts, clients: ServerActivity, run: FailureRun) -> int:
+def _committing_ns(facts: ClusterFacts, name: ServerName, clients: ServerActivity, run: FailureRun) -> int:
     """Return for how much of a lock's time its holder was waiting for the server, rather than the reverse."""
     last_ns = run.latest.place.time_ns
     waits = [(stall.begun.time_ns, (stall.ended or stall.last).time_ns) for stall in facts.commit_stalls]
+    behind = {pair.follower for pair in facts.replication if pair.leader == name and pair.behind}
+    if not waits and facts.end is not None and stalls_commits(facts, name, behind, facts.end):
+        # The entry that no quorum has stored may be older than the capture, and its writer still holds the lock.
+        waits.append((facts.last_commit.time_ns if facts.last_commit else 0, last_ns))
     holders = (session for session, request in clients.open_writes() if request == run.latest.holder)
     waits += [(session.asked_ns, last_ns) for session in holders if session.is_waiting]
     return sum(max(min(until_ns, last_ns) - max(since_ns, last_ns - run.held_ns), 0) for since_ns, until_ns in waits)
@@ -80,7 +85,7 @@ def _held_lock(
 ) -> Finding | None:
     latest, holder, end = run.latest, run.latest.holder, evidence.end
     is_held = run.released is None and _is_held(clients, holder)
-    if run.held_ns - _committing_ns(facts, clients, run) < FAILING_NS:
+    if run.held_ns - _committing_ns(facts, name, clients, run) < FAILING_NS:
         return None
     commit = facts.last_commit
     is_written = holder is None and commit is not None and commit.time_ns > latest.place.time_ns - FAILING_NS
