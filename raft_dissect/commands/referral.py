@@ -82,6 +82,16 @@ def may_flap(report: Report, conditions: tuple[Condition, ...]) -> bool:
     )
 
 
+def may_have_second_fault(report: Report, conditions: tuple[Condition, ...]) -> bool:
+    """Whether a check should continue after a fault, because that fault does not explain why writes wait or fail."""
+    from raft_dissect.diagnosis.doubts import may_hide_fault  # imported lazily: start-up time
+
+    return any(
+        found.state == "degraded" and may_hide_fault(facts, found.findings)
+        for found, facts in zip(conditions, report.all_clusters, strict=False)
+    )
+
+
 def began_late(report: Report, conditions: tuple[Condition, ...]) -> bool:
     """Whether a check without a fault saw its first heartbeat late. The leader may have paused, and may do so again."""
     return all(found.state in ("healthy", "unknown") for found in conditions) and any(

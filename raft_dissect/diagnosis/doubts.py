@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 _LONG_STALL_SECONDS = 2
 _HOPELESS_SECONDS = 30
 """If so long a wait has not led to a finding, a longer watch will not either."""
-_PERSISTENT = ("queueing", "failing", "locked", "contended", "errors")
+_PERSISTENT = ("stalling", "queueing", "failing", "locked", "contended", "errors")
 _DOUBTS = {
     "slow": "its latest writes took {}",
     "unanswered": "a request has been waiting for {}",
@@ -88,15 +88,27 @@ def unexplained_delay(facts: ClusterFacts, findings: Sequence[Finding]) -> Step 
     doubt, leadership = facts.write_doubt, facts.current_leader
     if doubt is None or leadership is None or doubt.server or not (doubt.is_repeated or doubt.kind in _PERSISTENT):
         return None
-    if any(_may_delay_writes(finding, leadership.leader) for finding in findings):
+    if _is_delay_explained(facts, findings, leadership.leader):
         return None
     step = write_doubt(facts, doubt, leadership.leader)
     return step._replace(fault=f"the leader responds, but {step.fault}")
 
 
+def may_hide_fault(facts: ClusterFacts, findings: Sequence[Finding]) -> bool:
+    """Whether writes wait or fail for a reason that no finding gives. A missing minority does not delay them."""
+    doubt, leadership = facts.write_doubt, facts.current_leader
+    if doubt is None or leadership is None or doubt.kind not in ("slow", "unanswered", "failing", "locked"):
+        return False
+    return not _is_delay_explained(facts, findings, leadership.leader)
+
+
+def _is_delay_explained(facts: ClusterFacts, findings: Sequence[Finding], leader: ServerName) -> bool:
+    return any(_may_delay_writes(finding, leader) for finding in findings) or health(facts).members.needs_lagging
+
+
 def _may_delay_writes(finding: Finding, leader: ServerName) -> bool:
     is_related = KINDS[finding.kind].subject in ("latency", "writes", "link") or finding.servers == (leader,)
-    return is_related and finding.severity != "note" and not finding.ended
+    return is_related and finding.severity != "note" and not finding.ended and finding.kind != "long_wait"
 
 
 def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follower: ServerName | None) -> Step | None:

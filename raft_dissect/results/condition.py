@@ -265,7 +265,8 @@ def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool
     if has_fault:
         returned = just_back(facts, findings) if facts.hosts else ()
         steps = *slow_path(facts, findings), unexplained_delay(facts, findings), unaccounted_members(facts), *returned
-        return [step.text for step in (*steps, *(misdirected(facts, view) for view in facts.hosts)) if step]
+        texts = [step.text for step in (*steps, *(misdirected(facts, view) for view in facts.hosts)) if step]
+        return [*_slow_followers(facts, findings), *texts]
     return [
         *_slow_followers(facts, findings),
         *clues(facts, findings),
@@ -282,12 +283,15 @@ def _unheard(facts: ClusterFacts, found: Health, findings: Sequence[Finding]) ->
 
 
 def _slow_followers(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
-    """Name the followers that are repeatedly slow. Commits do not wait for them until another voter fails."""
+    """Name the slow followers that have no other fault. A faulty leader makes every follower seem slow."""
+    faults = (finding for finding in findings if is_ongoing(finding) and KINDS[finding.kind].subject != "writes")
+    named = {name for found in faults for name in found.servers[: 2 if KINDS[found.kind].subject == "link" else 1]}
     is_path_named = bool(slow_path(facts, findings))
     return [
         Step(f"{server(name)} takes {duration(run.mean_seconds)} per write", "check its disk, load and network").text
         for name, run in current_slow_stores(facts).items()
-        if run.is_repeated and not (is_path_named and is_queueing(facts, run.leader, name))
+        if run.is_repeated and named.isdisjoint((name, run.leader))
+        if not (is_path_named and is_queueing(facts, run.leader, name))
     ]
 
 

@@ -1,0 +1,41 @@
+"""One fault must not hide another. The captures are from `health --write` at the leader of three real members."""
+
+import pytest
+
+from raft_dissect.api import analyze
+from raft_dissect.commands.referral import may_have_second_fault
+from raft_dissect.results.condition import conditions
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+
+def path(name):
+    return str(TEST_DATA / f"services/{name}.pcapng.xz")
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        # Member 3 is killed, and each write of member 1 is delayed by 1.5 s.
+        ("down-and-slow.early", "server 10.77.0.1 takes 1.5 s per write"),
+        # Member 2 is killed, and member 1 is stopped for 1.8 s every 6 s.
+        ("down-and-pausing", "several recent writes stalled"),
+        # Member 2 is killed, and the writes of member 3 fail with EIO.
+        ("down-and-unwritable", "server 10.77.0.3 is not up to date"),
+    ],
+)
+def test_a_member_that_is_down_does_not_hide_the_trouble_of_the_other_follower(name, expected):
+    line = run("health", path(name)).out
+    assert " is down" in line
+    assert expected in line
+
+
+def test_no_client_is_blamed_for_the_lock_of_a_write_that_no_quorum_can_store():
+    findings = analyze(path("down-and-unwritable")).findings
+    assert [found.severity for found in findings if found.kind == "locked_database"] == ["note"]
+
+
+@pytest.mark.parametrize(("name", "continues"), [("down-and-unwritable.early", True), ("down-and-unwritable", False)])
+def test_a_check_continues_until_it_knows_why_writes_fail(name, continues):
+    report = analyze(path(name))
+    assert may_have_second_fault(report, conditions(report)) == continues
