@@ -98,7 +98,7 @@ def forgotten_connections(facts: ClusterFacts) -> Iterator[Finding]:
             kind="connections_dropped",
             description=Description(
                 f"established connections between {servers(names)} delivered nothing for up to "
-                f"{duration(longest)}, although new connections worked"
+                f"{duration(longest)}, although other connections worked"
             ),
             advice=Advice(
                 "check for a stateful firewall, NAT or load balancer between them that has lost or expired their "

@@ -1,4 +1,4 @@
-"""Detect established connections that stall while new ones work, because a firewall or NAT lost their state."""
+"""Detect established connections that stall while others work, because a firewall or NAT lost their state."""
 
 from __future__ import annotations
 
@@ -20,7 +20,8 @@ def with_forgotten(
     proven = [failure for failure in failures if faults and _is_bypassed(failure, evidence)]
     return tuple(
         fault._replace(kind="forgotten")
-        if fault.kind in ("blocked", "mtu") and any(_belongs_to(failure, fault) for failure in proven)
+        if (fault.kind in ("blocked", "mtu") and any(_belongs_to(failure, fault) for failure in proven))
+        or any(_spare_a_connection(fault, other) for other in faults)
         else fault
         for fault in faults
     )
@@ -35,6 +36,12 @@ def _is_bypassed(failure: Unreached, evidence: Evidence) -> bool:
         return False  # later segments of the connection arrived, so nothing on the path has forgotten it
     meanwhile = failure.place.time_ns + thresholds.TOGETHER_NS, failure.last.time_ns - thresholds.TOGETHER_NS
     return evidence.at_port(failure.receiver, "greeted", failure.sender).within(*meanwhile) is not None
+
+
+def _spare_a_connection(fault: LinkFault, other: LinkFault) -> bool:
+    """Whether segments keep being lost in both directions, although another connection between the hosts works."""
+    is_mutual = fault[:2] == (other.receiver, other.sender) and fault.kind == other.kind == "blocked"
+    return is_mutual and not (fault.ended or other.ended) and (fault.is_selective or other.is_selective)
 
 
 def _belongs_to(failure: Unreached, fault: LinkFault) -> bool:
