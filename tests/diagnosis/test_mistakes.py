@@ -154,3 +154,16 @@ def test_vote_requests_show_a_third_member_missing_heartbeats_only_if_they_are_r
     report = analyze(write_inspected(tmp_path, host(2), script.packets()))
     assert bool(report.all_clusters[0].absences) == is_missing
     assert any("network latency setting" in finding.advice for finding in report.findings) != is_missing
+
+
+def test_a_follower_lags_even_if_the_leader_can_send_it_no_more_requests():
+    """The first 30 entries fill the socket to server 3, which stores one a second while server 2 gets ten."""
+    script, entry = Script(), (2, 1, bytes(8))
+    for index in range(1, 131):
+        script.wait(100 * (index > 30)).append(1, 2, 2, (2, index), entry).result(2, 1, 2, index + 1)
+        if index <= 30:
+            script.append(1, 3, 2, (2, index), entry)
+        elif index % 10 == 0:
+            script.result(3, 1, 2, index // 10 - 2)
+    (found,) = conditions(analyze(script.packets()))
+    assert (found.state, found.members.behind) == ("degraded", (3,))

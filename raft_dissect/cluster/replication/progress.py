@@ -326,6 +326,9 @@ class Progress:
             self.match = index
             log.acknowledged(index, time_ns)
             self.recoveries.acknowledged(index, log.end, time_ns, frame, file)
+            # Requests normally sample the lag, but none leaves a leader whose socket to this follower is full.
+            if index < log.end and self.sent_ns >= 0 and time_ns - self.sent_ns >= _STALL_NS:
+                self.lags.note(log, index, time_ns, frame, file)
         if self.catch_ups and not self.catch_ups[-1].over:
             accepted = None if request is None else request.index
             self.catch_ups[-1].accepted(accepted, self.match, log.end, Place(time_ns, frame, file))

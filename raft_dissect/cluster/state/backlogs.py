@@ -179,7 +179,8 @@ def _acknowledged(facts: ClusterFacts) -> Iterator[Backlog]:
         is_large = pair.behind.entries >= _RETURNED_BEHIND or (pair.behind.bytes or 0) >= _LARGE_BYTES
         patience_ns = _TRANSFER_NS if is_large else facts.timing.campaign_ns
         responds = seen is not None and facts.end.time_ns - seen.time_ns <= patience_ns
-        is_long = pair.last.time_ns - max((pair.behind_since_ns, *returns)) >= LONG_BEHIND_NS
+        measured = max((pair.last, *(lag.place for lag in pair.lag[-1:])))
+        is_long = measured.time_ns - max((pair.behind_since_ns, *returns)) >= LONG_BEHIND_NS
         if pair.behind.entries >= _FAR_BEHIND or (responds and is_long and leader.ended_by == "capture_end"):
             lags = _since_up_to_date(facts, pair)
             first = lags[0].place if lags else pair.behind.place
