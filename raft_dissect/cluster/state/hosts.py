@@ -38,11 +38,12 @@ def inspected(facts: ClusterFacts, name: ServerName) -> Iterator[Episode]:
 def _probed(facts: ClusterFacts, view: HostView, name: ServerName, outcome: ProbeOutcome) -> frozenset[Attempt]:
     """Return the outcomes of a failed probe. Silence counts only at the leader, because another path may work.
 
-    A follower does not see the leader's connections to the others, which may outlive a listener or an address.
+    A follower or a spare does not see the leader's connections, which may outlive a listener or an address.
     """
     leader = facts.acting_leader(view.place.time_ns)
     is_unseen = not facts.last_seen(name) and all(failure.receiver != name for failure in facts.unreached)
-    if outcome == "refused" and is_unseen and leader is not None and leader.leader != view.server != name:
+    is_led_elsewhere = leader.leader != view.server if leader else view.is_spare and has_responding_quorum(facts, view)
+    if outcome == "refused" and is_unseen and is_led_elsewhere and name != view.server:
         return attempts("address refused")
     if outcome in _ANSWERED:
         return attempts(_ANSWERED[outcome])
