@@ -1,4 +1,4 @@
-"""One fault must not hide another. The captures are from `health --write` at the leader of three real members."""
+"""One fault must not hide another. Unless noted, captures are from `health --write` at a real leader of three."""
 
 import pytest
 
@@ -39,3 +39,10 @@ def test_no_client_is_blamed_for_the_lock_of_a_write_that_no_quorum_can_store():
 def test_a_check_continues_until_it_knows_why_writes_fail(name, continues):
     report = analyze(path(name))
     assert may_have_second_fault(report, conditions(report)) == continues
+
+
+def test_a_leader_that_hung_before_a_firewall_rejected_its_packets_is_not_called_cut_off():
+    """From tcpdump at member 3 of four, which leads and is stopped. Two seconds later, stand-by 4 rejects its port."""
+    report = analyze(path("hung-leader-and-firewall"))
+    assert "firewall" in [found.kind for found in report.root_causes]
+    assert ("10.77.0.3", "cut_off") not in [absence[:2] for absence in report.all_clusters[0].absences]

@@ -94,7 +94,7 @@ def _without_leader(
         stays = min(after.last, until).time_ns - max(since_ns, after.first.time_ns) > 2e9 * longest_timeout
         return (ends - {after.leader}).pop() if is_answered or stays else None
     if before is not None and leads and before.leader in ends:
-        if hub is None and fault.receiver == before.leader == facts.vantage and before.last < fault.place:
+        if hub is None and before.leader == facts.vantage and before.last < fault.place:
             return None  # it had stopped sending on all its links, which one blocked link does not explain
         return (ends - {before.leader}).pop() if _kept_its_quorum(before, fault, evidence) else before.leader
     return None if hub in (None, facts.vantage) or leads else (ends - {hub}).pop()
