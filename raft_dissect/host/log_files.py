@@ -74,14 +74,16 @@ def _open_files(pid: int) -> dict[PurePosixPath, str]:
 def _homes(pid: int, segment: PurePosixPath, files: Mapping[PurePosixPath, str]) -> Iterator[PurePosixPath]:
     """Yield the paths by which a server refers to the directory of an open segment."""
     name, root, actual = name_of(pid), f"/proc/{pid}/root", segment.parent
-    if not os.path.isdir(f"{root}{actual}"):
+    try:
+        status = os.stat(f"{root}{actual}")
+    except OSError:
         return  # the path is not that of its own mounts
     yield actual  # another file system may have been mounted over it
     if name.startswith(("lxd", "incus")):  # another program may have a file of the same name
         yield from (path.with_name(LXD_RAFT_DIRECTORY) for path in files if path.name == LXD_DATABASE)
         return
     # A rename changes only the inode's time, and the server can then no longer change the directory's content.
-    status, named = os.stat(f"{root}{actual}"), [*named_directories(pid, name)]
+    named = [*named_directories(pid, name)]
     is_named = any(_leads_to(path / segment.name, files[segment], pid) for path in named)
     if status.st_ctime_ns > status.st_mtime_ns and not is_named:
         yield from (path for path in named if path.parent == actual.parent)
@@ -90,10 +92,11 @@ def _homes(pid: int, segment: PurePosixPath, files: Mapping[PurePosixPath, str])
 def _leads_to(path: PurePosixPath, descriptor: str, pid: int) -> bool:
     """Whether a path may be that of an open file. A symbolic link may leave the process's mounts."""
     file, *parents = (f"/proc/{pid}/root{part}" for part in (path, *path.parents))
-    with suppress(FileNotFoundError, NotADirectoryError):
-        if os.path.samefile(file, descriptor):
-            return True
-    return any(map(os.path.islink, parents[:-1]))
+    try:
+        is_possible = os.path.samefile(file, descriptor)
+    except OSError as error:  # any other error would make the server seem to have exited
+        is_possible = not isinstance(error, (FileNotFoundError, NotADirectoryError))
+    return is_possible or any(map(os.path.islink, parents[:-1]))
 
 
 def _unloadable_file(folder: str) -> str | None:

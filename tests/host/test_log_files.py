@@ -62,6 +62,11 @@ def test_a_server_may_keep_its_log_in_a_folder_that_its_command_line_does_not_na
         assert log_fault(pid, None) is None
 
 
+def test_an_argument_that_is_too_long_for_a_path_does_not_fail_the_inspection(tmp_path):
+    with server_in(tmp_path, "sh", f"--prefix=/{'x' * 300}") as pid:
+        assert log_fault(pid, None) is None
+
+
 def test_a_copy_in_place_of_the_directory_of_lxd_is_not_its_log(tmp_path, monkeypatch):
     monkeypatch.setattr(log_files, "name_of", lambda _: "lxd")
     folder = directories.write(tmp_path / "global", {})
