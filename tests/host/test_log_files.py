@@ -39,9 +39,11 @@ def test_only_lxd_needs_its_log_beside_local_db(tmp_path, monkeypatch):
 @contextmanager
 def server_in(folder, *arguments):
     """Run a process that holds a segment open, and has these arguments."""
+    command = ["sh", "-c", "echo >&2; read _", *map(str, arguments)]
     with (folder / "open-1").open("w") as segment:
-        process = subprocess.Popen(["sh", "-c", "read _", *map(str, arguments)], stdin=subprocess.PIPE, stdout=segment)
+        process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=segment, stderr=subprocess.PIPE)
     with process:
+        process.stderr.readline()  # /proc shows the arguments only once exec has finished
         yield process.pid
 
 
