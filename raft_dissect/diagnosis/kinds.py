@@ -340,7 +340,7 @@ KINDS: dict[str, Kind] = {
         topics=("addresses", "logs"),
     ),
     "connections_dropped": Kind(
-        "established connections deliver nothing while new ones work, as when a firewall or NAT loses their state",
+        "established connections deliver nothing while others work, as when a firewall or NAT loses their state",
         addresses.forgotten_connections,
         _BLOCKED_LINK_EFFECTS,
         tracks_end=True,

@@ -91,7 +91,7 @@ class LinkFault(NamedTuple):
     - `blocked`: an established connection delivered nothing.
     - `mtu`: large segments were lost while small ones arrived.
     - `loss`: segments of any size were lost at random, and arrived when retransmitted.
-    - `forgotten`: established connections delivered nothing while new ones worked.
+    - `forgotten`: established connections delivered nothing while others worked.
     """
 
     sender: ServerName

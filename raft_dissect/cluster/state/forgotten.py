@@ -21,7 +21,7 @@ def with_forgotten(
     return tuple(
         fault._replace(kind="forgotten")
         if (fault.kind in ("blocked", "mtu") and any(_belongs_to(failure, fault) for failure in proven))
-        or any(_spare_a_connection(fault, other) for other in faults)
+        or any(_are_selective_both_ways(fault, other) for other in faults)
         else fault
         for fault in faults
     )
@@ -38,7 +38,7 @@ def _is_bypassed(failure: Unreached, evidence: Evidence) -> bool:
     return evidence.at_port(failure.receiver, "greeted", failure.sender).within(*meanwhile) is not None
 
 
-def _spare_a_connection(fault: LinkFault, other: LinkFault) -> bool:
+def _are_selective_both_ways(fault: LinkFault, other: LinkFault) -> bool:
     """Whether segments keep being lost in both directions, although another connection between the hosts works."""
     is_mutual = fault[:2] == (other.receiver, other.sender) and fault.kind == other.kind == "blocked"
     return is_mutual and not (fault.ended or other.ended) and (fault.is_selective or other.is_selective)
