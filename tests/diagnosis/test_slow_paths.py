@@ -37,6 +37,12 @@ def test_a_follower_that_requests_votes_is_not_blamed_by_a_leader_whose_paths_ar
     assert "its disk" not in found
 
 
+def test_a_late_heartbeat_is_no_loss_of_the_leader_while_this_voter_still_follows_it():
+    """The leader's heartbeats have been queued for 3 s. 10.77.0.2 requests pre-votes, and 10.77.0.1 refuses."""
+    found = line("saturated-uplink.refused-vote")
+    assert found.startswith("unknown: TCP round-trip time from server 10.77.0.1 to server 10.77.0.3 is 1.2 s")
+
+
 def test_a_few_delayed_kilobytes_are_no_large_transfer():
     """The same check at node1, which receives 13 KB in 4 s."""
     assert "transfer" not in line("saturated-uplink.follower")

@@ -14,6 +14,7 @@ from raft_dissect.cluster.state.hosts import has_no_quorum, is_unreachable, sole
 from raft_dissect.cluster.state.losses import is_lossy
 from raft_dissect.cluster.state.observer import observable
 from raft_dissect.cluster.state.quorum import quorum, shortages
+from raft_dissect.cluster.state.visibility import is_refused_for_leader
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -334,8 +335,10 @@ def _has_voters(facts: ClusterFacts, members: Quorum, gap: Leaderless) -> bool |
         return True
     sees_two = sum(server.first_seen is not None for server in facts.servers) <= 2
     # The observer may be the only one that lost the leader, unless another voter is campaigning too.
-    others_ask = any(e.candidate != facts.vantage for e in facts.elections if e.place >= gap.first)
-    is_alone = facts.vantage is not None and not others_ask and not members.missing
+    rounds = [e for e in facts.elections if e.place >= gap.first and e.candidate != facts.vantage]
+    if gap.seconds <= 2 * facts.election_timeout_seconds:  # a voter that refused may still be following the leader
+        rounds = [election for election in rounds if not is_refused_for_leader(election)]
+    is_alone = facts.vantage is not None and not rounds and not members.missing
     return False if is_alone or (sees_two and _observers(facts)) else None
 
 

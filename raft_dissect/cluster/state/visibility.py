@@ -85,7 +85,7 @@ class Visibility:
         if gap.last.time_ns <= trusted_until_ns and not gap.begins and not self._places:
             return None
         inside = between(self._elections, gap.first, gap.last)
-        if any(election.place.time_ns > trusted_until_ns and _has_leader(election) for election in inside):
+        if any(election.place.time_ns > trusted_until_ns and is_refused_for_leader(election) for election in inside):
             return "voter_has_leader"
         # A leader that appears without an election has led alone, even if all its connections are new.
         if gap.begins and not inside and (gap.cause != "start" or gap.ended_by == "elected"):
@@ -171,7 +171,7 @@ def _changes(times: Sequence[int], timeout_ns: int) -> Iterator[tuple[int, int]]
         yield end, -1
 
 
-def _has_leader(election: Election) -> bool:
+def is_refused_for_leader(election: Election) -> bool:
     """Whether a voter refused its vote because it had received a heartbeat within the last election timeout."""
     return any(refusal.reason == "has_leader" for refusal in election.refused)
 
