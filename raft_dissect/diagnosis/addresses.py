@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.down import closed_port
+from raft_dissect.cluster.state.down import closed_port, may_have_lost_address
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.thresholds import RECENT_NS
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Effect, Finding
@@ -13,10 +13,11 @@ from raft_dissect.util.references import Text
 from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from raft_dissect.cluster.facts import ClusterFacts, LinkFault, ServerName, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.values import Place
 
 
 def address_conflicts(facts: ClusterFacts) -> Iterator[Finding]:
@@ -61,27 +62,51 @@ def address_conflicts(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def closed_listeners(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Yield the running servers that refuse new connections."""
+    """Yield the running servers whose address refuses new connections."""
     rebound = {name for found in facts.rebindings if not found.is_over for name in found.servers}
-    for refusing in dict.fromkeys(failure.receiver for failure in facts.unreached if failure.kind == "refused"):
+    refused = {failure.receiver: failure.sender for failure in facts.unreached if failure.kind == "refused"}
+    for refusing, client in refused.items():
         if refusing not in rebound and (first := closed_port(refusing, evidence)):
-            name, last = server(refusing), evidence.at_port(refusing, "refused").last_until(evidence.end.time_ns)
-            yield Finding.of(
-                severity="warning",
-                kind="not_listening",
-                description=Description(
-                    f"{name} has refused new connections for {duration(seconds_between(first, evidence.end))}, "
-                    "although its established connections work",
-                    context="A new leader could not reach it.",
-                ),
-                advice=Advice(
-                    f"run `ss -tlnp` on the host of {name}",
-                    "If it is listening, look for a firewall rule that resets connections; otherwise it needs a "
-                    f"restart. {SAFE_RESTART}",
-                ),
-                servers=(refusing,),
-                evidence=(first, last or first),
-            )
+            places = first, evidence.at_port(refusing, "refused").last_until(evidence.end.time_ns) or first
+            lasting = duration(seconds_between(first, evidence.end))
+            if may_have_lost_address(refusing, evidence):
+                yield _refusing_address(client, refusing, lasting, places)
+            else:
+                yield _not_listening(refusing, lasting, places)
+
+
+def _not_listening(refusing: ServerName, lasting: str, places: Iterable[Place]) -> Finding:
+    name = server(refusing)
+    return Finding.of(
+        severity="warning",
+        kind="not_listening",
+        description=Description(
+            f"{name} has refused new connections for {lasting}, although its established connections work",
+            context="A new leader could not reach it.",
+        ),
+        advice=Advice(
+            f"run `ss -tlnp` on the host of {name}",
+            "If it is listening, look for a firewall rule that resets connections; otherwise it needs a "
+            f"restart. {SAFE_RESTART}",
+        ),
+        servers=(refusing,),
+        evidence=places,
+    )
+
+
+def _refusing_address(client: ServerName, refusing: ServerName, lasting: str, places: Iterable[Place]) -> Finding:
+    name = server(refusing)
+    return Finding.of(
+        severity="warning",
+        kind="failed_connections",
+        description=Description(
+            f"the address of {name} has refused connections for {lasting}, while the server sends from another one",
+            context="Either the server is not listening, or its address now leads to another host.",
+        ),
+        advice=Advice(f"run `ip address` and `ss -tlnp` on the host of {name}"),
+        servers=(client, refusing),
+        evidence=places,
+    )
 
 
 def forgotten_connections(facts: ClusterFacts) -> Iterator[Finding]:

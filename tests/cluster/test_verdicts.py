@@ -53,6 +53,13 @@ def test_a_candidate_that_refuses_connections_is_running(name):
     assert finding.kind == "not_listening"
 
 
+def test_a_refusal_at_a_virtual_address_does_not_show_that_its_former_holder_stopped_listening():
+    """fd77::1 has failed over to the traced host. Its server keeps requesting pre-votes from fd77::101."""
+    (finding,), _ = root_causes("virtual-address.inside.pcapng.xz")
+    assert finding.kind == "failed_connections"
+    assert "`ip address`" in finding.advice
+
+
 @pytest.mark.parametrize("name", ["name-gone.wire.pcap.xz", "name-gone.inside.pcapng.xz"])
 def test_a_server_without_a_listener_does_not_blame_its_peer(name):
     """The name of 10.66.0.13 no longer resolves. Its peer 10.66.0.12 is healthy, and follows a leader."""

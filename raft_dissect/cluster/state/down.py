@@ -79,6 +79,16 @@ def closed_port(name: ServerName, evidence: Evidence) -> Place | None:
     return first if first and refused.within(first.time_ns + thresholds.BLOCKED_NS, last_sent.time_ns) else None
 
 
+def may_have_lost_address(name: ServerName, evidence: Evidence) -> bool:
+    """Whether another host may be refusing the connections to a server that keeps sending from a second address.
+
+    System calls show no MAC addresses. A surviving connection to the address ties it to the server.
+    """
+    inbound = (found for link in evidence.links(name) if link.receiver == name for found in link.connections.open)
+    is_tied = evidence.sees_tcp or any(found.end is None for found in inbound)
+    return evidence.directory.is_multihomed(name) and not is_tied
+
+
 def _exits(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Iterator[Episode]:
     """Yield the outages of a traced process. Each lasts from an exit until the server has connections again."""
     for server, event in evidence.lifecycle:
