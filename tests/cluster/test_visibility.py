@@ -186,14 +186,24 @@ def led_times(capture: Sequence[Packet], whole: ClusterFacts) -> list[int]:
     return [time for time in times if not any(first < time < last for first, last in leaderless)]
 
 
+def led_while_leaderless(capture: str, parts: Parts) -> list[int]:
+    """Return when the full capture shows a leader, while one of its parts has a leaderless period."""
+    led = led_times(packets_of(capture), whole_of(capture))
+    gaps = [gap for cluster in chain(*parts_of(capture, parts)) for gap in cluster.leaderless]
+    return [
+        time for gap in gaps for time in led if gap.first.time_ns + _MARGIN_NS < time < gap.last.time_ns - _MARGIN_NS
+    ]
+
+
 @pytest.mark.parametrize("capture", CAPTURES)
 @pytest.mark.parametrize("parts", [of_one_direction, by_host, from_the_middle_on, until_the_middle, thinned])
 def test_partial_capture_is_never_leaderless_where_the_full_capture_has_a_leader(capture: str, parts: Parts) -> None:
-    led = led_times(packets_of(capture), whole_of(capture))
-    for cluster in chain(*parts_of(capture, parts)):
-        for gap in cluster.leaderless:
-            first, last = gap.first.time_ns + _MARGIN_NS, gap.last.time_ns - _MARGIN_NS
-            assert not [time for time in led if first < time < last], gap
+    assert led_while_leaderless(capture, parts) == []
+
+
+def test_heartbeats_behind_a_hole_in_the_capture_still_show_their_leader() -> None:
+    """They are delivered only when the hole is given up, after later messages on other connections."""
+    assert led_while_leaderless("s7-canon-0.18.1-pv.pcap", thinned) == []
 
 
 @pytest.mark.parametrize("capture", CAPTURES)

@@ -82,6 +82,8 @@ class LeaderTerm:
         """Record a message that the server sent as leader."""
         silence = time_ns - self.last_ns
         if silence < 0 or (not silence and (frame, file) <= (self.last_frame, self.last_file)):
+            if self.before is not None and self.before.time_ns < time_ns < self.back_ns:
+                self._split_silence(self.before, Place(time_ns, frame, file))
             return
         if silence >= _LONG_NS or self.missed:
             if self.succeeded:
@@ -98,3 +100,13 @@ class LeaderTerm:
         self.last_frame = frame
         self.last_file = file
         self.closed = None
+
+    def _split_silence(self, before: Place, place: Place) -> None:
+        """Keep the longer part of the latest silence. A message behind a hole in the capture is delivered late."""
+        is_early = place.time_ns - before.time_ns < self.back_ns - place.time_ns
+        if self.pauses and self.pauses[-1][0] == before:
+            self.pauses[-1] = (place, self.pauses[-1][1]) if is_early else (before, place)
+        if is_early:
+            self.before = place
+        else:
+            self.back_ns = place.time_ns
