@@ -29,6 +29,7 @@ _DELETED = " (deleted)"
 _CHANGING_SECONDS = 0.2
 """The files are inconsistent for a moment while a server closes a segment, or truncates or replaces its log."""
 _SET_ASIDE_SECONDS = 24 * 3600
+_BLOCK_BYTES = 4096
 
 
 def log_fault(pid: int, folder: str | None) -> LogFault | None:
@@ -58,6 +59,8 @@ def _lost_files(pid: int, folder: str | None) -> Iterator[tuple[LogFault, str]]:
             yield "deleted", path.name
         elif any(not _leads_to(home / path.name, descriptor, pid) for home in _homes(pid, path, files)):
             yield "moved", path.name
+        elif _was_emptied(descriptor):
+            yield "incomplete", path.name
     if folder is not None and (name := _unloadable_file(folder)):
         yield "incomplete", name
 
@@ -97,6 +100,16 @@ def _leads_to(path: PurePosixPath, descriptor: str, pid: int) -> bool:
     except OSError as error:  # any other error would make the server seem to have exited
         is_possible = not isinstance(error, (FileNotFoundError, NotADirectoryError))
     return is_possible or any(map(os.path.islink, parents[:-1]))
+
+
+def _was_emptied(descriptor: str) -> bool:
+    """Whether an open segment has data behind a hole. After a truncation, the server writes on at its old offset."""
+    if not os.path.isfile(descriptor):  # a FIFO would block
+        return False
+    with suppress(OSError), open(descriptor, "rb", buffering=0) as file:
+        offset = os.lseek(file.fileno(), 0, os.SEEK_DATA)  # fails if the segment is unused
+        return offset > 0 and any(file.read(_BLOCK_BYTES))
+    return False
 
 
 def _unloadable_file(folder: str) -> str | None:

@@ -26,6 +26,17 @@ def test_a_deleted_segment_is_noticed_while_it_is_open(tmp_path):
         assert log_fault(os.getpid(), str(tmp_path)) == "deleted"
 
 
+def test_an_open_segment_that_was_emptied_is_noticed_after_the_next_write(tmp_path):
+    with (tmp_path / "open-1").open("wb", buffering=0) as segment:
+        os.posix_fallocate(segment.fileno(), 0, 4 << 20)
+        assert log_fault(os.getpid(), None) is None
+        segment.write(b"\1" * (2 << 20))
+        assert log_fault(os.getpid(), None) is None
+        os.truncate(segment.name, 0)
+        segment.write(b"\1" * 4096)
+        assert log_fault(os.getpid(), None) == "incomplete"
+
+
 def test_only_lxd_needs_its_log_beside_local_db(tmp_path, monkeypatch):
     (tmp_path / "global.old").mkdir()
     with (tmp_path / "global.old/open-1").open("w"), (tmp_path / "local.db").open("w"):
