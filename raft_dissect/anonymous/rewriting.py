@@ -194,6 +194,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         shadowed=tuple(map(pseudonym, facts.shadowed)),
         silent_gateway=facts.silent_gateway and pseudonym(facts.silent_gateway),
         is_port_taken=facts.is_port_taken,
+        lacks_info=facts.lacks_info,
     )
 
 

@@ -66,12 +66,7 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
     if (owner := next((other for other, member in facts.listed if member.address == host.id_of), None)) is not None:
         text = Description(f"has the id of {server(owner)}", "its data directory may be a copy of that member's")
         yield _finding("misconfigured", name, text, Advice("read `raft-dissect explain membership`"))
-    if host.unusable_file is not None:
-        text = Description(
-            f"has an outdated, empty or damaged {host.unusable_file}", "its application cannot find the leader"
-        )
-        advice = Advice("copy that file from another member", f"The server reads it at its next start. {SAFE_RESTART}")
-        yield _finding("misconfigured", name, text, advice)
+    yield from _member_files(view, name)
     yield from _storage(view, name)
     if host.is_joining or not is_led:
         yield from _membership(view, name)
@@ -82,6 +77,20 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
         yield _finding("socket_deleted", name, text, advice)
     if not (is_readdressed or host.address_instead):
         yield from _connections(facts, view, name, own)
+
+
+def _member_files(view: HostView, name: ServerName) -> Iterator[Finding]:
+    if (file := view.facts.unusable_file) is not None:
+        text = Description(f"has an outdated, empty or damaged {file}", "its application cannot find the leader")
+        advice = Advice("copy that file from another member", f"The server reads it at its next start. {SAFE_RESTART}")
+        yield _finding("misconfigured", name, text, advice)
+    if view.facts.lacks_info and not view.is_stopped:  # the check of a stopped server's directory names the file
+        text = Description("has a missing or damaged info.yaml", "it cannot start again")
+        advice = Advice(
+            "restore that file before any restart, but not from another member",
+            "It holds the server's own `Address` and `ID`, which cluster.yaml also lists.",
+        )
+        yield _finding("misconfigured", name, text, advice)
 
 
 def _address_missing(facts: ClusterFacts, view: HostView, name: ServerName, own: Member) -> Finding:

@@ -16,7 +16,7 @@ from raft_dissect.capture.interfaces.netlink import RouteSocket
 from raft_dissect.capture.processes.finding import KNOWN, WILDCARDS, tcp_sockets
 from raft_dissect.disk.analysis import analyze_directories
 from raft_dissect.disk.segments import NAME as SEGMENT_NAME
-from raft_dissect.disk.small_files import CLUSTER, JOIN, METADATA_FILES, MemberFile
+from raft_dissect.disk.small_files import CLUSTER, INFO, JOIN, METADATA_FILES, MemberFile
 from raft_dissect.disk.sources import read_directories, read_small_files, stored_configuration
 from raft_dissect.disk.startup import likely_library, newest_metadata, start
 from raft_dissect.host.connections import peer_history
@@ -285,6 +285,8 @@ def _from_directory(folder: str) -> HostFacts:
         seeds = tuple(member._replace(role=None, id=None) for member in listed)
         return HostFacts(seeds, own=own, is_joining=True, term=term)
     facts = _with_members(directory, listed, is_list_newer)._replace(term=term, term_seconds=_term_seconds(folder))
+    has_info = INFO in directory.files and not (INFO in files and files[INFO].damage)
+    facts = facts._replace(lacks_info=CLUSTER in files and not has_info and LXD_DATABASE not in directory.files)
     if own is not None and facts.own is not None and own.address != facts.own.address and is_place(own.address):
         occupant = next((member for member in facts.members if member.address == own.address), None)
         if occupant is not None:

@@ -271,6 +271,8 @@ class HostFacts(NamedTuple):
     """A router on the path to some member that has not answered the host's ARP or IPv6 neighbour requests."""
     is_port_taken: bool = False
     """Whether a program that is no Raft server listens at the address of the local server, which is not running."""
+    lacks_info: bool = False
+    """Whether go-dqlite's `info.yaml` is missing or damaged. Only a start reads it."""
 
     def lasting(self) -> HostFacts:
         """Return only the member list, which a long recording repeats in each file."""

@@ -385,6 +385,7 @@ def _certified(**validity):
         (host(2, probes={2: "refused"}, process=_ELSEWHERE), (), ["no_listener"]),
         (host(2, probes={}, process=_ELSEWHERE), FOLLOWING, []),  # behind a proxy
         (host(2, unusable_file="cluster.yaml"), FOLLOWING, ["misconfigured"]),
+        (host(2, lacks_info=True), FOLLOWING, ["misconfigured"]),
         (host(2, configured_address="10.9.9.9:9001", has_address=False), (), ["misconfigured"]),
         (host(2, members=(*host(2).members[:2], Member("127.0.0.1:9001", "spare", 3))), FOLLOWING, ["misconfigured"]),
         (host(2, write_ms=900), FOLLOWING, ["process_stalled"]),

@@ -66,7 +66,10 @@ def test_an_old_list_is_not_believed_because_it_was_replaced_after_it_had_been_r
 @pytest.mark.parametrize(
     ("files", "expected"),
     [
-        ({}, {"unusable_file": None, "configured_address": None, "is_joining": False}),
+        ({}, {"unusable_file": None, "configured_address": None, "is_joining": False, "lacks_info": False}),
+        ({"info.yaml": None}, {"lacks_info": True}),
+        ({"info.yaml": ""}, {"lacks_info": True}),
+        ({"info.yaml": None, "cluster.yaml": None}, {"lacks_info": False}),  # not go-dqlite's `app` package
         ({"cluster.yaml": ""}, {"unusable_file": "cluster.yaml", "members": VOTING}),
         ({"cluster.yaml": "\0" * 100}, {"unusable_file": "cluster.yaml"}),
         ({"info.yaml": "Address: 10.9.9.9:9000\nID: 3\n"}, {"configured_address": "10.9.9.9:9000", "own": VOTING[2]}),
@@ -80,7 +83,8 @@ def test_the_member_files_are_compared_with_the_log(tmp_path, monkeypatch, files
     monkeypatch.setattr(inspection, "_with_damage", lambda facts, *_: facts)
     listed = "".join(f"- {as_yaml(member)}" for member in VOTING)
     for name, text in ({"info.yaml": "Address: 10.0.0.3:9000\nID: 3\n", "cluster.yaml": listed} | files).items():
-        (tmp_path / name).write_text(text)
+        if text is not None:
+            (tmp_path / name).write_text(text)
     ((facts, _),) = inspections(Target(folder=str(tmp_path)))
     assert {name: getattr(facts, name) for name in expected} == expected
 
