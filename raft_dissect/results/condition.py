@@ -241,7 +241,7 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     if found.state == "unknown" and found.members.lacking:
         reason = _why_followers_are_unknown(facts, found.leader.leader, found.members)
         return known._replace(reason=reason, next_step=step)
-    since = _leader_since(facts, found.leader)
+    since, known = _leader_since(facts, found.leader), _with_recent_lag(facts, known, found.members)
     faults = tuple(step.fault for step in steps if step.fault)
     asides = *_asides(facts, findings, has_fault=bool(steps)), *_unheard(facts, found, findings)
     known = known._replace(remarks=(*known.remarks, *asides, *(() if steps else short_uptimes(facts))))
@@ -378,8 +378,9 @@ def _unseen_followers(facts: ClusterFacts, found: Health, leader: ServerName, fi
 def _with_recent_lag(facts: ClusterFacts, known: Condition, members: Quorum) -> Condition:
     """Do not count a voter towards the fault tolerance while it lags, even if that is too recent for a finding."""
     doubt = facts.write_doubt
-    if doubt is None or doubt.kind != "behind" or doubt.server is None or doubt.server not in members.voters:
+    if doubt is None or doubt.kind != "behind" or doubt.server not in {*members.voters} - facts.still_missing:
         return known
+    assert doubt.server is not None
     return known._replace(members=members._replace(behind=tuple(dict.fromkeys((*members.behind, doubt.server)))))
 
 

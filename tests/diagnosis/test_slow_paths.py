@@ -43,6 +43,11 @@ def test_a_late_heartbeat_is_no_loss_of_the_leader_while_this_voter_still_follow
     assert found.startswith("unknown: TCP round-trip time from server 10.77.0.1 to server 10.77.0.3 is 1.2 s")
 
 
+def test_a_lagging_voter_does_not_count_towards_the_fault_tolerance_beside_another_finding():
+    """The link to one follower carries 250 kbit/s and loses packets. That server lacks 3.7 MB of the log on disk."""
+    assert "3/3 voters up, 1 lagging; one more failure loses quorum; packet loss" in line("slow-link.lossy")
+
+
 def test_a_few_delayed_kilobytes_are_no_large_transfer():
     """The same check at node1, which receives 13 KB in 4 s."""
     assert "transfer" not in line("saturated-uplink.follower")
