@@ -48,6 +48,12 @@ def test_a_lagging_voter_does_not_count_towards_the_fault_tolerance_beside_anoth
     assert "3/3 voters up, 1 lagging; one more failure loses quorum; packet loss" in line("slow-link.lossy")
 
 
+def test_entries_that_are_repeated_until_a_follower_can_respond_are_no_slow_transfer():
+    """A firewall has forgotten a follower's connections. The leader reconnects 5 s before the follower does."""
+    found = analyze(TEST_DATA / "reported/state-lost-late.wire.pcap.xz")
+    assert "slow_catch_up" not in [finding.kind for finding in found.root_causes]
+
+
 def test_a_few_delayed_kilobytes_are_no_large_transfer():
     """The same check at node1, which receives 13 KB in 4 s."""
     assert "transfer" not in line("saturated-uplink.follower")

@@ -118,8 +118,18 @@ def finished_transfers(
             follower: transfer
             for follower, transfer in sorted(evidence.finished_transfers(leader), key=lambda found: found[1].ended)
             if follower not in behind and not _was_interrupted({leader, follower}, transfer, facts, evidence)
+            if not _could_not_respond(follower, leader, transfer, evidence)
         }
         yield from ((leader, *found) for found in latest.items())
+
+
+def _could_not_respond(follower: ServerName, leader: ServerName, transfer: BulkTransfer, evidence: Evidence) -> bool:
+    """Whether the follower's first response needed a new connection. Until then, the leader repeats its entries."""
+    since_ns, until_ns = transfer.first.time_ns + thresholds.TOGETHER_NS, transfer.ended.time_ns
+    response = evidence.raft_from(follower, leader).within(transfer.first.time_ns, until_ns) or transfer.ended
+    links = (link.connections for link in evidence.links(follower) if link[:2] == (follower, leader))
+    opened = (timeline.first_from(since_ns) for group in links for timeline in group.timelines("accepted"))
+    return any(place is not None and place <= response for place in opened)
 
 
 def _was_interrupted(ends: set[ServerName], transfer: BulkTransfer, facts: ClusterFacts, evidence: Evidence) -> bool:
