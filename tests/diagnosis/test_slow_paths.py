@@ -54,6 +54,11 @@ def test_entries_that_are_repeated_until_a_follower_can_respond_are_no_slow_tran
     assert "slow_catch_up" not in [finding.kind for finding in found.root_causes]
 
 
+def test_a_host_that_reports_its_own_port_as_unreachable_is_not_gone():
+    """A stale DNAT rule forwards the port of the only voter, which keeps writing. The check is at its spare."""
+    assert line("stale-dnat.spare").startswith("unknown")
+
+
 def test_a_few_delayed_kilobytes_are_no_large_transfer():
     """The same check at node1, which receives 13 KB in 4 s."""
     assert "transfer" not in line("saturated-uplink.follower")

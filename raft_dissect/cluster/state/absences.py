@@ -208,7 +208,9 @@ def _unreached(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Itera
     ended = gap.until or next((failure.back for failure in outage.failures if failure.back and not failure.ended), None)
     if ended and _awaits_attempt(outage, ended, evidence):
         ended = None
-    if is_pause or _is_between_rounds(name, gap, facts) or _has_unknown_source(outage, facts, evidence):
+    # An ICMP error from the address itself comes from a host that forwards the port, or from a NAT in front of it.
+    is_unsure = is_pause or any(failure.by in evidence.hosts(name) for failure in outage.failures)
+    if is_unsure or _is_between_rounds(name, gap, facts) or _has_unknown_source(outage, facts, evidence):
         yield Episode(name, attempts(), first, begun, ended)
     else:
         yield Episode(name, attempts("host unanswered"), first, begun, ended, "unacknowledged", outage.ended)
