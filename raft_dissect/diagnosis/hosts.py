@@ -278,10 +278,12 @@ def _not_running(facts: ClusterFacts, view: HostView, name: ServerName) -> Findi
 
 
 def _is_port_taken(view: HostView) -> bool:
-    """Whether a socket or a probe shows a listener. A certificate would mean that the server has just started."""
-    own = (probe for name, probe in view.probes if name == view.server and not probe.issuer)
-    is_taken = view.facts.is_port_taken or any(probe.outcome in ("responded", "stalled") for probe in own)
-    return bool(view.facts.has_address) and is_taken
+    """Whether a socket or a probe shows a listener. The cluster's certificate means that the server has started."""
+    own = [probe for name, probe in view.probes if name == view.server]
+    issuers = {probe.issuer for name, probe in view.probes if name != view.server and probe.issuer}
+    is_probed = any(probe.outcome in ("responded", "stalled") and not probe.issuer for probe in own)
+    is_started = any(probe.issuer in issuers for probe in own)
+    return bool(view.facts.has_address) and (view.facts.is_port_taken or is_probed) and not is_started
 
 
 def _restart(facts: ClusterFacts, name: ServerName, action: str, reason: str = "") -> Advice:

@@ -287,6 +287,12 @@ def _probed(at, **fields):
     return host(at)._replace(probes=tuple(probes))
 
 
+@pytest.mark.parametrize(("issuer", "is_foreign"), [((1, 1, 1), False), ((2, 1, 1), True)])
+def test_a_listener_with_the_certificate_of_the_cluster_is_the_server_starting(capture, issuer, is_foreign):
+    facts = _probed(1, issuer=issuer)._replace(process=None, has_address=True, is_port_taken=True)
+    assert ("another program listens" in run("health", capture(facts)).out) == is_foreign
+
+
 @pytest.mark.parametrize(
     ("facts", "packets", "text"),
     [
