@@ -150,11 +150,11 @@ def _stored_facts(target: Target) -> HostFacts:
             facts = _from_directory(folder)
             facts = with_file_system(facts, folder, server)
     if target.members is not None:
-        own = facts.own and (_entry(facts.own, target.members) or facts.own)
-        facts = facts._replace(members=target.members, own=own, configuration_index=None)
+        facts = _with_list(facts, target.members)
     if server is not None:
         with suppress(OSError, ValueError, IndexError):  # it has just exited
             facts = facts._replace(process=_process(server.pid, folder, facts, has_api=target.has_api))
+            facts = _despite_damage(facts, folder) if folder and target.members is None else facts
     if folder is not None and server is not None and target.has_api and len(facts.members) > 1:
         facts = with_lxd_records(facts, folder)
     if folder is not None and server is None:
@@ -163,6 +163,22 @@ def _stored_facts(target: Target) -> HostFacts:
     elif folder is not None and server is not None and not server.sockets:
         facts = facts._replace(blocking_file=_endless_start(folder))
     return facts
+
+
+def _with_list(facts: HostFacts, members: tuple[Member, ...]) -> HostFacts:
+    own = facts.own and (_entry(facts.own, members) or facts.own)
+    return facts._replace(members=members, own=own, configuration_index=None)
+
+
+def _despite_damage(facts: HostFacts, folder: str) -> HostFacts:
+    """Prefer the product's member list to an incomplete log, which may lack the latest configurations."""
+    is_incomplete = facts.process is not None and facts.process.log_fault == "incomplete"
+    listed = _listed(read_small_files(folder)) if is_incomplete else ()
+    return _with_list(facts, listed) if listed else facts
+
+
+def _listed(directory: Directory) -> tuple[Member, ...]:
+    return next((file.members for file in directory.having(MemberFile).values() if file.members), ())
 
 
 def _process(pid: int, folder: str | None, facts: HostFacts, *, has_api: bool) -> ServerProcess:
@@ -278,8 +294,7 @@ def _from_directory(folder: str) -> HostFacts:
     is_list_newer = _is_list_newer(folder)  # before it is read, because the server may replace an old list meanwhile
     directory = read_small_files(folder)
     own, term = directory.own, newest_metadata(directory).term
-    files = directory.having(MemberFile)
-    listed = next((file.members for file in files.values() if file.members), ())
+    files, listed = directory.having(MemberFile), _listed(directory)
     if JOIN in directory.files:
         # Only the addresses count. A host that once ran alone has the same id as the cluster's first member.
         seeds = tuple(member._replace(role=None, id=None) for member in listed)

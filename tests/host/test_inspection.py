@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from raft_dissect.capture.detection.servers import LocalServer
 from raft_dissect.disk.directory import Configuration
 from raft_dissect.host import inspection
 from raft_dissect.host.inspection import Target, inspections
@@ -120,3 +121,14 @@ def test_the_check_of_a_large_directory_ends_at_the_time_limit(tmp_path, monkeyp
     monkeypatch.setattr(inspection, "analyze_directories", lambda _: time.sleep(600))
     ((facts, _),) = inspections(Target(folder=str(tmp_path), disk_seconds=0.01))
     assert facts.is_damaged is None
+
+
+@pytest.mark.parametrize(("fault", "believed"), [("incomplete", VOTING), (None, VOTING[:1])])
+def test_an_incomplete_log_does_not_replace_the_member_list(tmp_path, monkeypatch, fault, believed):
+    """The log has lost the entries with which members 2 and 3 joined."""
+    monkeypatch.setattr(inspection, "stored_configuration", lambda _: Configuration(1, VOTING[:1]))
+    monkeypatch.setattr(inspection, "log_fault", lambda *_: fault)
+    (tmp_path / "info.yaml").write_text("Address: 10.0.0.1:9000\nID: 1\n")
+    (tmp_path / "cluster.yaml").write_text("".join(f"- {as_yaml(member)}" for member in VOTING))
+    facts, _ = next(inspections(Target(server=LocalServer(os.getpid(), "app", (), None, tmp_path))))
+    assert facts.members == believed
