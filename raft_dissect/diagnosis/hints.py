@@ -136,9 +136,12 @@ def stuck_connections(view: HostView, named: Collection[ServerName]) -> Iterator
     """Yield a hint if the kernel keeps retransmitting to peers, unless either end is in `named`."""
     peers = [peer for peer in view.unacknowledging if peer not in named]
     if view.server is not None and view.server not in named and peers:
+        is_own = 1 < len(peers) == len(view.facts.members) - 1  # one fault here is likelier than one at every peer
         yield Step(
             f"a connection from {server(view.server)} to {servers(peers)} keeps retransmitting",
-            "check these hosts, their firewalls and the path's MTU",
+            "check this host's link, address and firewall first, then the path's MTU"
+            if is_own
+            else "check these hosts, their firewalls and the path's MTU",
         )
 
 

@@ -401,21 +401,19 @@ def _joined(steps: Sequence[Step]) -> str | None:
 def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], steps: Sequence[Step]) -> tuple[str, str]:
     if steps and steps[0].is_direct:
         return steps[0].fault, steps[0].action
+    isolated = next((finding for finding in findings if KINDS[finding.kind].isolates and is_ongoing(finding)), None)
+    detail = isolated.detail if isolated and KINDS[isolated.kind].subject == "peers" else ""
     for view in facts.hosts:
         if (step := receiving(view)) is not None:
             return step.fault, step.action
         if view.server is not None and view.is_spare:
-            return (
-                f"{server(view.server)} is a running spare, which receives no Raft traffic",
-                "run `health` on a voter",
-            )
-    isolated = next((finding for finding in findings if KINDS[finding.kind].isolates and is_ongoing(finding)), None)
+            spare = f"{server(view.server)} is a running spare, which receives no Raft traffic"
+            return joined(", and ", (spare, detail)), "run `health` on a voter"
     if isolated is not None:
-        detail = isolated.detail if KINDS[isolated.kind].subject == "peers" else ""
         return joined(": ", (isolated.summary, detail)), isolated.action
     if any(absence.evidence == "exited" and absence.unwatched for absence in facts.absences):
         return "the watched process exited, and a restart would not show", "give --process the program's name"
-    if len(facts.hosts) == 1 and (step := _left_out(facts, facts.hosts[0])) is not None:
+    if len(facts.hosts) == 1 and (step := _left_out(facts, facts.hosts[0]) or _unconnected(facts, facts.hosts[0])):
         return step.fault, step.action
     cause = facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"
     if cause == "begun_midway" and (pause := _pause(facts)):
@@ -445,6 +443,19 @@ def _left_out(facts: ClusterFacts, view: HostView) -> Step | None:
         f"{name} requests votes and gets no heartbeats, although a majority of the voters responds to probes",
         f"run `health` on another member, and check whether {name} is still a member; if so, "
         "check the path's firewalls and MTU",
+    )
+
+
+def _unconnected(facts: ClusterFacts, view: HostView) -> Step | None:
+    """Describe a settled server that has no connection with a peer, and has received no message from one."""
+    process, peers = view.facts.process, [name for name, _ in facts.listed if name != view.server]
+    if view.server is None or process is None or process.peers or process.is_contacted or view.young_seconds:
+        return None
+    if not peers or any(map(facts.last_seen, peers)):
+        return None
+    return Step(
+        f"{server(view.server)} has no connection with any other member",
+        "check its link, its firewall and its log, and run `health` on the other voters",
     )
 
 

@@ -559,6 +559,18 @@ def test_a_leader_whose_application_cannot_connect_to_it_is_not_healthy(capture)
     assert (done.code, "firewall rules for its loopback interface" in done.out) == (12, True)
 
 
+@pytest.mark.parametrize(("is_contacted", "is_named"), [(False, True), (True, False)])
+def test_a_member_without_a_leader_says_that_it_has_no_connection(capture, is_contacted, is_named):
+    line = run("health", capture(host(1, process=RUNNING._replace(is_contacted=is_contacted)))).out
+    assert ("server node1 has no connection with any other member" in line) == is_named
+
+
+@pytest.mark.parametrize(("stuck", "is_own"), [(("10.0.0.2", "10.0.0.3"), True), (("10.0.0.2",), False)])
+def test_a_member_that_retransmits_to_all_its_peers_suspects_itself(capture, stuck, is_own):
+    line = run("health", capture(host(1, process=RUNNING._replace(unacknowledging=stuck)))).out
+    assert ("check this host's link, address and firewall first" in line) == is_own
+
+
 def test_a_leader_refers_to_the_voter_that_it_does_not_hear(capture):
     assert "; run `sudo raft-dissect health` on server node3; " in run("health", capture(host(1), FOLLOWING)).out
 

@@ -59,6 +59,11 @@ def test_a_host_that_reports_its_own_port_as_unreachable_is_not_gone():
     assert line("stale-dnat.spare").startswith("unknown")
 
 
+def test_a_spare_says_that_its_packets_to_the_voter_are_lost():
+    """The connection tracking table of the only voter, 10.77.0.2, is full."""
+    assert "packets to server 10.77.0.2 are not acknowledged" in line("unanswered.spare")
+
+
 def test_a_few_delayed_kilobytes_are_no_large_transfer():
     """The same check at node1, which receives 13 KB in 4 s."""
     assert "transfer" not in line("saturated-uplink.follower")
