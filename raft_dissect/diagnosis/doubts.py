@@ -202,8 +202,11 @@ def _of_follower(facts: ClusterFacts, view: HostView) -> Step | None:
 
 
 def misdirected(facts: ClusterFacts, view: HostView) -> Step | None:
-    """Return the doubt about a peer that keeps responding to a follower. Late responses to a former leader soon end."""
-    if view.server is None or any(leadership.leader == view.server for leadership in facts.leaders):
+    """Return the doubt about a peer that keeps responding to a follower, other than late to its former leader."""
+    term = max((leadership.term for leadership in facts.leaders), default=0)
+    former = {found.leader for found in facts.leaders}
+    former |= {found.leader for found in facts.unseen_leaders if found.term < term}
+    if view.server is None or view.server in former:
         return None
     for flow in facts.traffic:
         is_lasting = (facts.last_seen(flow.sender) or flow.first).time_ns - flow.first.time_ns >= facts.timing.hung_ns

@@ -418,7 +418,7 @@ def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], ste
     cause = facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"
     if cause == "begun_midway" and (pause := _pause(facts)):
         return pause, "capture for longer"
-    if facts.hosts and cause in ("one_sender", "one_place"):  # our own capture has both directions
+    if facts.hosts and cause in ("one_sender", "one_place", "unseen_leader"):  # our own capture has both directions
         return _LEADER_UNKNOWN["one_place"][0], "run `health` on the other voters"
     is_unanswered = cause == "one_sender" and any(absence.evidence == "isolated" for absence in facts.absences)
     return _LEADER_UNKNOWN["one_place" if is_unanswered else cause]  # an absence means that responses would show
@@ -454,7 +454,7 @@ def _unconnected(facts: ClusterFacts, view: HostView) -> Step | None:
     if not peers or any(map(facts.last_seen, peers)):
         return None
     return Step(
-        f"{server(view.server)} has no connection with any other member",
+        f"{server(view.server)} has no established connection with any other member",
         "check its link, its firewall and its log, and run `health` on the other voters",
     )
 

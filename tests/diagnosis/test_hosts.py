@@ -562,7 +562,7 @@ def test_a_leader_whose_application_cannot_connect_to_it_is_not_healthy(capture)
 @pytest.mark.parametrize(("is_contacted", "is_named"), [(False, True), (True, False)])
 def test_a_member_without_a_leader_says_that_it_has_no_connection(capture, is_contacted, is_named):
     line = run("health", capture(host(1, process=RUNNING._replace(is_contacted=is_contacted)))).out
-    assert ("server node1 has no connection with any other member" in line) == is_named
+    assert ("server node1 has no established connection with any other member" in line) == is_named
 
 
 @pytest.mark.parametrize(("stuck", "is_own"), [(("10.0.0.2", "10.0.0.3"), True), (("10.0.0.2",), False)])

@@ -64,6 +64,16 @@ def test_a_spare_says_that_its_packets_to_the_voter_are_lost():
     assert "packets to server 10.77.0.2 are not acknowledged" in line("unanswered.spare")
 
 
+def test_late_responses_to_a_deposed_leader_are_not_misdirected():
+    """The uplink of this member carries 64 kbit/s, so a follower gets its requests 10 s after its term has ended."""
+    assert "instead of the leader" not in line("saturated-uplink.deposed")
+
+
+def test_a_check_of_a_host_is_not_told_to_capture_both_directions():
+    """Both followers are starved of CPU time. One responds to a request from before this member stepped down."""
+    assert line("starved-followers").rstrip().endswith("run `health` on the other voters")
+
+
 def test_a_few_delayed_kilobytes_are_no_large_transfer():
     """The same check at node1, which receives 13 KB in 4 s."""
     assert "transfer" not in line("saturated-uplink.follower")
