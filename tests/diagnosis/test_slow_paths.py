@@ -84,9 +84,11 @@ def test_a_path_that_delivers_does_not_lose_all_packets():
     assert "heavy packet loss between" in line("policed-port")
 
 
-def test_a_member_behind_a_throttled_port_does_not_call_its_peer_hung():
+def test_a_member_behind_a_throttled_port_does_not_blame_its_peer():
     """The switch delivers 48 kbit/s to this follower, so its handshakes take seconds."""
-    assert "hung" not in line("throttled-downlink")
+    found = line("throttled-downlink")
+    assert [word for word in ("hung", "unresponsive") if word in found] == []
+    assert "of server 10.77.0.1 first" in found
 
 
 def test_writes_that_wait_for_the_network_are_not_blamed_on_the_disks_first():

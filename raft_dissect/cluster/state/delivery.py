@@ -54,7 +54,7 @@ class Delivery:
         soon_ns = (asked or shown).time_ns + max(thresholds.RETRY_NS, 2 * self._timing.pause_ns)
         last_ns = min(until.time_ns - thresholds.TOGETHER_NS * (ended is not None), soon_ns)
         episode = Episode(self._name, attempts("raft unanswered"), shown, begun, ended)
-        if is_stalled := self._stalled(begun, until):
+        if is_stalled := self._stalled(begun, until) and not self._may_be_in_transit(begun, until):
             episode = episode.observing("observer answered")  # a handshake's response needs no second connection
         # A server that loads its log ignores requests that were delivered.
         is_starting = self._is_starting(asked or shown, until) or self._may_have_exited(begun, until)
