@@ -178,6 +178,13 @@ def test_the_versions_and_the_missed_heartbeats_are_read_from_the_log_of_lxd(tmp
     assert facts.log_idle_seconds >= 3600
 
 
+def test_the_leader_is_a_suspect_too_if_one_member_is_marked_offline(tmp_path):
+    """Its API heartbeats also time out when its own link is saturated."""
+    nodes = tuple(NodeRecord(address(n), 60, 318, offline_seconds=40 * (n == 3)) for n in (1, 2, 3))
+    line = run("health", write_inspected(tmp_path, host(1, records=nodes, log_idle_seconds=9), TRAFFIC[1])).out
+    assert "then the leader's link" in line
+
+
 def test_members_that_are_marked_offline_share_one_clause(tmp_path):
     nodes = tuple(NodeRecord(address(n), 60, 318, offline_seconds=40 * (n > 1)) for n in (1, 2, 3))
     line = run("health", write_inspected(tmp_path, host(1, records=nodes, log_idle_seconds=9), TRAFFIC[1])).out
