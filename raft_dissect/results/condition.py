@@ -222,6 +222,7 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         gap = next((gap for gap in facts.leaderless if gap.ended_by == "capture_end"), None)
         since = facts.leader_unknown[-1].first if gap is None else None if gap.begins else gap.first
         stuck = tuple(hint.text for view in facts.hosts for hint in stuck_connections(view, facts.still_missing))
+        step = _joined((*steps, *_to_missing_voters(facts, found.members)))
         return known._replace(since=since, next_step=step or "wait for the next election", remarks=stuck)
     if found.leader is None and any(_is_broken_voter(facts, view, findings) for view in facts.hosts):
         statement = "a majority of the voters responds, but no leader is visible from this member"
@@ -246,6 +247,14 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     asides = *_asides(facts, findings, has_fault=bool(steps)), *_unheard(facts, found, findings)
     known = known._replace(remarks=(*known.remarks, *asides, *(() if steps else short_uptimes(facts))))
     return known._replace(state="degraded" if steps else "healthy", since=since, next_step=step, faults=faults)
+
+
+def _to_missing_voters(facts: ClusterFacts, members: Quorum) -> list[Step]:
+    """Refer the user of a host's check to the other hosts. From here, a voter that cannot start just looks down."""
+    inspected = {view.server for view in facts.hosts}
+    names = sorted({absence.server for absence in members.missing} - inspected, key=str)
+    is_needed = inspected and names and members.lacking
+    return [Step("", f"run `sudo raft-dissect health` on {servers(names)} to see why")] if is_needed else []
 
 
 def _leader_since(facts: ClusterFacts, current: Leadership) -> Place | None:

@@ -571,6 +571,12 @@ def test_a_member_that_retransmits_to_all_its_peers_suspects_itself(capture, stu
     assert ("check this host's link, address and firewall first" in line) == is_own
 
 
+def test_a_member_without_a_quorum_refers_to_the_hosts_of_the_missing_voters(capture):
+    line = run("health", capture(host(1, probes={2: "refused", 3: "refused"}))).out
+    assert line.startswith("no leader")
+    assert "; run `sudo raft-dissect health` on servers node2 and node3 to see why" in line
+
+
 def test_a_leader_refers_to_the_voter_that_it_does_not_hear(capture):
     assert "; run `sudo raft-dissect health` on server node3; " in run("health", capture(host(1), FOLLOWING)).out
 
