@@ -54,6 +54,12 @@ def test_entries_that_are_repeated_until_a_follower_can_respond_are_no_slow_tran
     assert "slow_catch_up" not in [finding.kind for finding in found.root_causes]
 
 
+def test_an_outage_that_showed_only_two_late_retransmissions_stays_reported():
+    """The same capture. The retransmissions are 8.7 s apart, and the follower is back 9 s later."""
+    (facts,) = analyze(TEST_DATA / "reported/state-lost-late.wire.pcap.xz").all_clusters
+    assert [(absence.kind, absence.ended is not None) for absence in facts.absences] == [("cut_off", True)]
+
+
 def test_a_host_that_reports_its_own_port_as_unreachable_is_not_gone():
     """A stale DNAT rule forwards the port of the only voter, which keeps writing. The check is at its spare."""
     assert line("stale-dnat.spare").startswith("unknown")

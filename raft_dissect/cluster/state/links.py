@@ -223,9 +223,13 @@ def _is_overheard(outage: Outage, evidence: Evidence) -> bool:
 
 def _is_in_backoff(failure: Unreached, evidence: Evidence) -> bool:
     """Whether a Raft link first shows in retransmissions so far apart that several must have preceded the capture."""
-    first_ns, sent = failure.place.time_ns, evidence.raft_from(failure.sender, failure.receiver)
-    is_rare = failure.last.time_ns - first_ns >= thresholds.RETRY_NS * max(failure.times - 1, 1)
-    return failure.kind == "unacknowledged" and is_rare and sent.first_from(0) == failure.place
+    return _is_rare(failure) and evidence.raft_from(failure.sender, failure.receiver).first_from(0) == failure.place
+
+
+def _is_rare(failure: Unreached) -> bool:
+    """Whether retransmissions are so far apart that TCP has doubled its timeout several times."""
+    span_ns = failure.last.time_ns - failure.place.time_ns
+    return failure.kind == "unacknowledged" and span_ns >= thresholds.RETRY_NS * max(failure.times - 1, 1)
 
 
 def _is_recovery(seen: Place, failed_ns: int, outage: Outage) -> bool:
@@ -331,7 +335,9 @@ def _attempts(failures: Iterable[Unreached]) -> int:
 def _failed_repeatedly(outage: Outage, evidence: Evidence) -> bool:
     """Whether several attempts failed. A last retransmission that was acknowledged does not count."""
     failed = sum(failure.times - (failure.ended is not None) for failure in outage.failures)
-    return failed >= thresholds.MIN_REFUSALS or _is_in_backoff(outage.failures[0], evidence)
+    first = outage.failures[0]
+    is_backed_off = first.times > 1 and first.ended is None and _is_rare(first)
+    return failed >= thresholds.MIN_REFUSALS or is_backed_off or _is_in_backoff(first, evidence)
 
 
 def _is_awaited(outage: Outage, evidence: Evidence) -> bool:
