@@ -447,6 +447,8 @@ def _left_out(facts: ClusterFacts, view: HostView) -> Step | None:
     candidates = {election.candidate for election in facts.elections}
     if view.server is None or candidates != {view.server} or not has_responding_quorum(facts, view):
         return None
+    if any(found.leader != view.server and found.last > facts.elections[-1].place for found in facts.unseen_leaders):
+        return None  # it has since responded to a leader, whose requests are unreadable
     name = server(view.server)
     return Step(
         f"{name} requests votes and gets no heartbeats, although a majority of the voters responds to probes",

@@ -60,6 +60,11 @@ def test_an_outage_that_showed_only_two_late_retransmissions_stays_reported():
     assert [(absence.kind, absence.ended is not None) for absence in facts.absences] == [("cut_off", True)]
 
 
+def test_a_member_that_responds_to_a_leader_gets_its_heartbeats():
+    """node2 has requested votes once, and then follows node1, whose requests cannot be read."""
+    assert "gets no heartbeats" not in line("saturated-uplink.successor")
+
+
 def test_a_host_that_reports_its_own_port_as_unreachable_is_not_gone():
     """A stale DNAT rule forwards the port of the only voter, which keeps writing. The check is at its spare."""
     assert line("stale-dnat.spare").startswith("unknown")
