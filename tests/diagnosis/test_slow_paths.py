@@ -85,13 +85,6 @@ def test_a_check_of_a_host_is_not_told_to_capture_both_directions():
     assert line("starved-followers").rstrip().endswith("run `health` on the other voters")
 
 
-def test_a_host_that_ignores_only_large_packets_may_have_an_mtu_problem():
-    """The leader's full-sized segments are dropped at this follower, whose probes of the leader succeed."""
-    found = line("large-inbound.probed")
-    assert "the MTU of the path" in found
-    assert "does not answer the packets" not in found
-
-
 def test_a_few_delayed_kilobytes_are_no_large_transfer():
     """The same check at node1, which receives 13 KB in 4 s."""
     assert "transfer" not in line("saturated-uplink.follower")

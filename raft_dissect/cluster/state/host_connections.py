@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts.hosts import Attempts, HostView
 from raft_dissect.cluster.state.writes import is_recent, least_round_trip
-from raft_dissect.cluster.thresholds import LARGE_SEGMENT, MIN_REFUSALS, RECENT_NS
+from raft_dissect.cluster.thresholds import MIN_REFUSALS, RECENT_NS
 from raft_dissect.observed.client_activity import LONG_NS
 from raft_dissect.observed.saturation import MIN_TRANSFER_BYTES
 from raft_dissect.observed.slow_writes import SLOW_NS
@@ -131,7 +131,6 @@ def _attempts(
         return Attempts()
     here, port = {*map(canonical, own.hosts)}, split(own.address)[1]
     peers = _peers(view, listed)
-    responding = {host for host, name in peers.items() if view.responds(name)}
     current = [
         failure
         for failure in unreached
@@ -139,7 +138,6 @@ def _attempts(
         if end_ns - failure.last.time_ns <= RECENT_NS
         and (failure.kind == "unresolved" or split(failure.address)[1] == port)
         if not _has_connected_since(failure, observations)
-        if (failure.size or 0) < LARGE_SEGMENT or failure.sender not in responding  # that may be the MTU
         if failure.kind != "refused" or failure.place <= view.place  # the server may have exited since the inspection
     ]
     failures = [(str(failure.sender), split(failure.address)[0], failure.kind) for failure in current]
