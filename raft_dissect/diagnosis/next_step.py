@@ -343,7 +343,7 @@ def _about_behind(facts: ClusterFacts, name: ServerName, findings: Sequence[Find
 
 def _about_absence(facts: ClusterFacts, absence: Absence, findings: Sequence[Finding]) -> Step:
     for finding in findings:
-        if finding.kind == "address_conflict" and absence.server in finding.servers:
+        if finding.kind in ("address_conflict", "tls_records_rejected") and absence.server in finding.servers:
             return Step(finding.summary, finding.action)
     remedies = (_remedy(facts, finding) for finding in findings if absence.server in finding.servers[:1])
     return _about(absence.server, next(filter(None, remedies), _for_absence(facts, absence)))

@@ -9,7 +9,7 @@ cdef class ObservedConnection:
     cdef public Activity sent, served, answered
     cdef public object observations, client, server, accepted, found, handshake, saturation, hello, alert, end
     cdef public object round_trips
-    cdef public bint is_acknowledged, is_half_open, is_synthesized, is_over
+    cdef public bint is_acknowledged, is_fatal, is_half_open, is_synthesized, is_over
     cdef object _client_ns
 
     cpdef note_ack(self, by_client, time_ns, has_payload)
@@ -20,7 +20,7 @@ cdef class ObservedConnection:
 
 
 cdef class Connections:
-    cdef public list open, ends, losses, aborts
+    cdef public list open, ends, losses, aborts, fatal_alerts
     cdef public object first_opened_ns
     cdef list _end_times
     cdef dict _finished

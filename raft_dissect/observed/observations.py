@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import deque
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeVar
 
 from raft_dissect.observed.activity import PAUSE_NS, Activity, ExpectedHeartbeats, Timeline
 from raft_dissect.observed.client_activity import ClientActivity
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 MAX_ROUTES = 20_000
 """Maximum tracked routes (pairs of client host and listening address). The least recently used are dropped."""
 MAX_MARKS = 10_000
-"""Maximum connection closes, lost segments and aborted handshakes kept per route. The oldest are dropped."""
+"""Maximum connection closes, lost segments and TLS failures kept per route. The oldest are dropped."""
 _MAX_REPORTS = 1000
 _HANDSHAKE_TIMEOUT_NS = 900_000_000
 """If the client abandons a handshake sooner than this, the missing response is not evidence of a server fault."""
@@ -137,6 +137,7 @@ class ObservedConnection:
         "handshake",
         "hello",
         "is_acknowledged",
+        "is_fatal",
         "is_half_open",
         "is_over",
         "is_synthesized",
@@ -175,6 +176,8 @@ class ObservedConnection:
 
         The sender of this record is considered to have closed the connection, regardless of which side sends FIN first.
         """
+        self.is_fatal = False
+        """Whether `alert` was a fatal alert, as the `close_notify` that followed from the same side shows."""
         self.end: End | None = None
         self.round_trips: Histogram | None = None
         """Round-trip times of the client's segments, in nanoseconds."""
@@ -193,11 +196,15 @@ class ObservedConnection:
     def note_alert(self, alert: End) -> None:
         """Record a TLS record that may be a `close_notify` alert, unless it responds to the peer's alert."""
         if self.alert is None or alert.place.time_ns - self.alert.place.time_ns > _ALERT_NS:
-            self.alert = alert
+            self.alert, self.is_fatal = alert, False
+        elif alert.by_client == self.alert.by_client:
+            # A server's empty WebSocket frame has the same size. It follows the server's own data, and rejects nothing.
+            self.is_fatal = alert.by_client or self.answered is None or self.sent.last_ns > self.answered.last_ns
 
     def close(self, end: End) -> None:
         """Record the first FIN or RST."""
         is_notified = self.alert is not None and end.place.time_ns - self.alert.place.time_ns <= _ALERT_NS
+        self.is_fatal &= is_notified
         self.end = End(end.place, self.alert.by_client, end.is_reset) if self.alert and is_notified else end
 
     def reverse(self) -> None:
@@ -275,9 +282,18 @@ class ObservedConnection:
         return places
 
 
+_Mark = TypeVar("_Mark", Loss, Abort, End)
 _NO_TIMELINES: dict[EvidenceKind, Timeline] = {}
 _NOTHING: list[Any] = []
 """Shared empty containers, replaced on first use. A large cluster has thousands of routes that never need them."""
+
+
+def _appended(marks: list[_Mark], mark: _Mark) -> list[_Mark]:
+    marks = marks or []
+    marks.append(mark)
+    if len(marks) > MAX_MARKS:
+        del marks[: MAX_MARKS // 2]
+    return marks
 
 
 class Connections:
@@ -290,6 +306,7 @@ class Connections:
         "_round_trips",
         "aborts",
         "ends",
+        "fatal_alerts",
         "first_opened_ns",
         "losses",
         "open",
@@ -308,6 +325,8 @@ class Connections:
         """The times of `ends`, which are several times faster to search than nested tuples."""
         self.losses: list[Loss] = _NOTHING
         self.aborts: list[Abort] = _NOTHING
+        self.fatal_alerts: list[End] = _NOTHING
+        """The alerts that ended connections after their TLS handshake."""
 
     @property
     def is_in_use(self) -> bool:
@@ -332,17 +351,15 @@ class Connections:
 
     def lost(self, loss: Loss) -> None:
         """Record a lost segment."""
-        self.losses = self.losses or []
-        self.losses.append(loss)
-        if len(self.losses) > MAX_MARKS:
-            del self.losses[: MAX_MARKS // 2]
+        self.losses = _appended(self.losses, loss)
 
     def aborted(self, abort: Abort) -> None:
         """Record an aborted TLS handshake."""
-        self.aborts = self.aborts or []
-        self.aborts.append(abort)
-        if len(self.aborts) > MAX_MARKS:
-            del self.aborts[: MAX_MARKS // 2]
+        self.aborts = _appended(self.aborts, abort)
+
+    def alerted(self, alert: End) -> None:
+        """Record a fatal alert on an established TLS connection."""
+        self.fatal_alerts = _appended(self.fatal_alerts, alert)
 
     def timelines(self, evidence_kind: EvidenceKind) -> list[Timeline]:
         """Return the timelines of one kind of evidence, for all connections."""
@@ -383,6 +400,7 @@ class Connections:
         del self.ends[:outdated], self._end_times[:outdated]
         self.losses = [loss for loss in self.losses if loss.place.time_ns >= before_ns]
         self.aborts = [abort for abort in self.aborts if abort.place.time_ns >= before_ns]
+        self.fatal_alerts = [alert for alert in self.fatal_alerts if alert.place.time_ns >= before_ns]
 
     def _timeline(self, evidence_kind: EvidenceKind) -> Timeline:
         self._finished = self._finished or {}
@@ -447,7 +465,7 @@ class Observations:
         self.sees_tls_hellos = False
         """Whether any connection began with a TLS or dqlite handshake."""
         self.sees_aborts = False
-        """Whether any TLS handshake was aborted."""
+        """Whether a fatal TLS alert ended any handshake or connection."""
         self.first_ns = 0
         """The time of the first TCP packet."""
         self.since_ns = 0

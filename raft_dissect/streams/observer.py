@@ -179,6 +179,9 @@ class Observer:
                 self._route(observed).mark("refused", end.place)
         else:
             observed.close(end)
+            if observed.is_fatal and observed.alert is not None:
+                self._route(observed).alerted(observed.alert)
+                self.observations.sees_aborts = True
 
     def _route(self, observed: ObservedConnection) -> Connections:
         return self.observations.route(observed.client.host, observed.server)
