@@ -39,11 +39,12 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     yield from kernel_faults(view)
     yield from stuck_connections(view, named)
     yield from _aborted_handshakes(view, view.server, named)
-    if not named:  # a known fault explains retransmissions, and the promotion of another member
-        histories = raft_histories(facts, view)
+    histories = raft_histories(facts, view)
+    if not named:  # a known fault explains the promotion of another member
         least_ms = STABLE_NS / 1e6 if is_leader else 0  # younger connections are a doubt there
         older = {peer: history for peer, history in histories.items() if history.quiet_ms >= least_ms}
-        yield from (*_reconnections(view, process.started_ns, older), *_past_losses(view.server, histories))
+        yield from _reconnections(view, process.started_ns, older)
+    yield from _past_losses(view.server, {peer: history for peer, history in histories.items() if peer not in named})
     if process.has_proxy:
         yield Step(
             f"{name} runs with an HTTPS proxy that does not exempt all members",

@@ -168,3 +168,14 @@ def test_the_queue_behind_resent_entries_is_not_offered_as_their_cause():
     found = run("health", str(TEST_DATA / "drills/5153-go-tls-3-disk-read-only-follower/at1.wire.late.pcap.xz")).out
     assert "is not up to date" in found
     assert "round-trip" not in found
+
+
+@pytest.mark.parametrize(
+    ("name", "named"),
+    [("lossy-leader", "% at server 10.77.0.5, on its links"), ("lossy-leader.probed", "10.77.0.5 has retransmitted")],
+)
+def test_a_leader_that_loses_half_its_packets_blames_no_follower(name, named):
+    """The switch port of the leader, 10.77.0.5, is policed to 20 packets per second. The other four are sound."""
+    found = line(name)
+    assert named in found
+    assert "unresponsive" not in found

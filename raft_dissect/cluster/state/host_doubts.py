@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import WriteDoubt
 from raft_dissect.cluster.leadership.timeouts import DQLITE
+from raft_dissect.cluster.network.loss_rates import LOSSY_SECONDS, loss_rate
 from raft_dissect.cluster.state.hosts import is_sending, voters_of
-from raft_dissect.cluster.state.losses import loss_rate
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.recurrence import Period, recurring
 from raft_dissect.cluster.state.writes import current_commit_stalls, current_slow_stores, is_recent, network_seconds
@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
 
-_LOSSY_SECONDS = 3
-"""Losses in so many different seconds are more than one burst."""
 _CONFLICTS = (5, 19)
 """SQLITE_BUSY and SQLITE_CONSTRAINT. Applications such as kine use them for optimistic locking."""
 _MANY_CONFLICTS = 10
@@ -224,7 +222,7 @@ def _losses(evidence: Evidence) -> WriteDoubt | None:
     end_ns = evidence.end.time_ns
     recent = range(end_ns - thresholds.STABLE_NS, end_ns)
     losses = [loss for _, _, route in evidence.contacts for loss in route.losses if loss.place.time_ns in recent]
-    if loss_rate(losses, _LOSSY_SECONDS) is None:
+    if loss_rate(losses, LOSSY_SECONDS) is None:
         return None
     return WriteDoubt("loss", (end_ns - min(losses).place.time_ns) / 1e9)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts.hosts import HostView, MissingRoutes
+from raft_dissect.cluster.network.loss_rates import loses_on_several_links
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.host_connections import with_connections
 from raft_dissect.cluster.state.hosts import is_sending
@@ -28,7 +29,8 @@ if TYPE_CHECKING:
 def host_views(facts: ClusterFacts, evidence: Evidence, inspected: Inspected) -> tuple[HostView, ...]:
     """Return a view for each inspection; `facts.listed` and `facts.rebindings` must already be set."""
     observations = inspected.observations
-    views = [_attributed(_view(found, facts.listed, evidence), facts, observations) for found in inspected.inspections]
+    unfiltered = (_view(found, facts.listed, evidence) for found in inspected.inspections)
+    views = [_attributed(view, facts, evidence, observations) for view in unfiltered]
     if len(views) == 1:  # merged captures also have packets that never arrived at this host
         views = [with_connections(views[0], facts, evidence, inspected)]
     return tuple(view._replace(disconnected=_disconnected(facts, evidence)) for view in views)
@@ -98,7 +100,7 @@ def _slow_peers(facts: HostFacts, names: Mapping[str, ServerName]) -> tuple[tupl
     return tuple((names[history.address], history.round_trip_ms / 1000) for history in slow if history.address in names)
 
 
-def _attributed(view: HostView, facts: ClusterFacts, observations: Observations) -> HostView:
+def _attributed(view: HostView, facts: ClusterFacts, evidence: Evidence, observations: Observations) -> HostView:
     """Keep what a host shows about its peers. A failed probe counts only if routes, addresses and links worked."""
     if any(_exchanges_messages(facts, view, name) for name in view.unrouted):
         view = view._replace(missing_routes=MissingRoutes())  # routing rules treat the inspecting process differently
@@ -108,13 +110,15 @@ def _attributed(view: HostView, facts: ClusterFacts, observations: Observations)
     rebound = {name for found in facts.rebindings if found.is_proven and not found.is_over for name in found.servers}
     losses = (loss for _, _, route in observations.all_routes() for loss in route.losses)
     is_lossy = any(view.place.time_ns - loss.place.time_ns <= RECENT_NS for loss in losses)
+    probed_ns = view.place.time_ns
+    is_own = view.server is not None and loses_on_several_links(view.server, probed_ns, probed_ns, evidence)
     view = view._replace(without_port=tuple(name for name, probe in view.probes if probe.outcome == "no_port"))
     probes = tuple(
         (name, probe)
         for name, probe in view.probes
         if name not in (*view.without_port, *view.misled)
         if probe.outcome == "responded" or (name not in view.unrouted and rebound.isdisjoint((name, view.server)))
-        if not (probe.outcome in ("timeout", "stalled") and is_lossy and is_sending(facts, name))
+        if not (probe.outcome in ("timeout", "stalled") and (is_own or (is_lossy and is_sending(facts, name))))
     )
     return view._replace(probes=probes, reopened=tuple(found for found in view.reopened if found[0] not in rebound))
 

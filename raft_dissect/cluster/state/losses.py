@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import LinkFault
+from raft_dissect.cluster.network.loss_rates import loss_rate
 from raft_dissect.cluster.state.backlogs import is_congested
 
 if TYPE_CHECKING:
@@ -42,17 +43,6 @@ def _runs(losses: Sequence[Loss]) -> list[list[Loss]]:
         else:
             runs.append([loss._replace(segments=0)])
     return runs
-
-
-def loss_rate(losses: Sequence[Loss], least_seconds: int) -> float | None:
-    """Return the fraction of lost segments; None if it is ordinary, or if too few different seconds had a loss.
-
-    One outage, or one overflowing queue, loses a whole window at once.
-    """
-    measured = [loss.segments for loss in losses if loss.segments]
-    rate = len(measured) / max(sum(measured), 1)
-    seconds = {loss.place.time_ns // thresholds.TOGETHER_NS for loss in losses}
-    return rate if len(seconds) >= least_seconds and rate >= thresholds.MIN_LOSS_RATE else None
 
 
 def _lossy(sender: ServerName, receiver: ServerName, losses: Sequence[Loss], end: Place) -> LinkFault | None:

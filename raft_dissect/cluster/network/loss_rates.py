@@ -1,0 +1,41 @@
+"""Measure how often segments had to be retransmitted."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import thresholds
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from raft_dissect.cluster.facts import ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.observed.observations import Loss
+
+LOSSY_SECONDS = 3
+"""Losses in so many different seconds are more than one burst."""
+_STALLING_RATE = 0.25
+"""At this rate, TCP's backoff stalls some connections for seconds."""
+
+
+def loss_rate(losses: Sequence[Loss], least_seconds: int) -> float | None:
+    """Return the fraction of lost segments; None if it is ordinary, or if too few different seconds had a loss.
+
+    One outage, or one overflowing queue, loses a whole window at once.
+    """
+    measured = [loss.segments for loss in losses if loss.segments]
+    rate = len(measured) / max(sum(measured), 1)
+    seconds = {loss.place.time_ns // thresholds.TOGETHER_NS for loss in losses}
+    return rate if len(seconds) >= least_seconds and rate >= thresholds.MIN_LOSS_RATE else None
+
+
+def loses_on_several_links(name: ServerName, first_ns: int, last_ns: int, evidence: Evidence) -> bool:
+    """Whether a server's own link was so lossy in a period, or just before it, that any connection may have stalled."""
+    period = range(first_ns - thresholds.STABLE_NS, last_ns + 1)
+    by_peer: dict[ServerName, list[Loss]] = {}
+    for client, listener, route in evidence.contacts:
+        if route.losses and name in (client, listener):
+            losses = by_peer.setdefault(listener if client == name else client, [])
+            losses += (loss for loss in route.losses if loss.place.time_ns in period)
+    return sum((loss_rate(losses, LOSSY_SECONDS) or 0) >= _STALLING_RATE for losses in by_peer.values()) > 1
