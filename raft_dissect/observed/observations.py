@@ -59,6 +59,8 @@ EvidenceKind = Literal[
     "secured",
     "refused",
     "selective",
+    "lost_request",
+    "lost_response",
     "led",
     "leaderless",
 ]
@@ -72,6 +74,8 @@ EvidenceKind = Literal[
 - `greeted`, `stalled`: a client's handshake got a response in time, or did not.
 - `secured`: a TLS handshake succeeded.
 - `selective`: small segments arrived, but a large one did not.
+- `lost_request`, `lost_response`: the sequence number of a bare ACK shows that the client, or the server, has sent data
+  which neither the capture nor its peer has received.
 - `led`, `leaderless`: the server answered dqlite's `Leader` request with a leader, or without one.
 """
 _PAYLOAD_KINDS: tuple[EvidenceKind, ...] = ("sent", "served", "answered")

@@ -60,6 +60,8 @@ class Observer:
             observed.is_half_open |= place.time_ns - observed.accepted.time_ns >= _SYN_TIMEOUT_NS
         elif not by_client and segment.sack is not None and not segment.reports_duplicate:
             self._route(observed).mark("selective", place)
+        elif not direction.activity.last_ns and _is_ahead(direction, observed, segment):
+            self._route(observed).mark("lost_request" if by_client else "lost_response", place)
 
     def payload(self, direction: Direction, segment: Segment, position: int, place: Place) -> None:
         """Process a segment with payload, before it is reassembled."""
@@ -185,3 +187,13 @@ class Observer:
 
     def _route(self, observed: ObservedConnection) -> Connections:
         return self.observations.route(observed.client.host, observed.server)
+
+
+def _is_ahead(direction: Direction, observed: ObservedConnection, segment: Segment) -> bool:
+    """Whether a bare ACK follows bytes that its receiver has not acknowledged. A SYN or a FIN counts as one byte."""
+    acknowledged = direction.reassembly.acknowledged
+    if segment.length or segment.flags != ACK or acknowledged == UNKNOWN or direction.stream.synthesized:
+        return False
+    if direction.reassembly.next == UNKNOWN and (observed.is_acknowledged or direction.peer.activity.last_ns):
+        return False  # the fast path takes such packets, and the result must not depend on the path
+    return direction.reassembly.position(segment.sequence) > acknowledged + 1

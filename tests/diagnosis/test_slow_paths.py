@@ -170,6 +170,12 @@ def test_the_queue_behind_resent_entries_is_not_offered_as_their_cause():
     assert "round-trip" not in found
 
 
+def test_a_follower_whose_responses_are_lost_is_not_hung():
+    """A switch drops the packets of node2 above 200 bytes. Its bare ACKs are 16 KB ahead of what has arrived."""
+    found = line("lost-responses")
+    assert "server node2 is unresponsive: check its process and the network to it" in found
+
+
 @pytest.mark.parametrize(
     ("name", "named"),
     [("lossy-leader", "% at server 10.77.0.5, on its links"), ("lossy-leader.probed", "10.77.0.5 has retransmitted")],

@@ -66,6 +66,7 @@ class Delivery:
             outcomes = attempts("observer unreachable") if self._is_delayed_by_observer() else ()
             return episode.observing("host answered", *outcomes)
         is_delivered = is_stalled or (self._receives(begun, ended) and not self._may_be_in_backoff(begun, until))
+        is_delivered = is_delivered and not self._has_responded(begun, until)
         is_due = is_delivered and not is_starting and not self._may_have_backlog(begun, until)
         return episode.observing("host answered", "link answered") if is_due else episode.observing("host answered")
 
@@ -89,6 +90,13 @@ class Delivery:
         """Whether the server left a handshake unanswered. The response to the very latest may still be in flight."""
         last_ns = min(until.time_ns, self._end.time_ns - thresholds.JUST_NOW_NS)
         return self._evidence.at_port(self._name, "stalled").within(begun.time_ns, last_ns) is not None
+
+    def _has_responded(self, begun: Place, until: Place) -> bool:
+        """Whether the server has sent data that never arrived, as on a path that passes only its small packets."""
+        evidence, name = self._evidence, self._name
+        peers = {listener for client, listener, _ in evidence.contacts if client == name}
+        lost = (evidence.at_port(name, "lost_response"), *(evidence.at_port(to, "lost_request", name) for to in peers))
+        return any(signs.within(begun.time_ns, until.time_ns) for signs in lost)
 
     def _is_starting(self, begun: Place, until: Place) -> bool:
         """Whether a silence lies in the first seconds after a restart, while the server loads its log and connects."""
