@@ -318,8 +318,8 @@ def _connections(facts: ClusterFacts, view: HostView, name: ServerName, own: Mem
         yield _listener(facts, view, name, own, process)
     elif process.is_paused or view.own_probe == "stalled" or view.is_outsider or lacks_address(facts, view):
         return
-    elif any((fault.kind, fault.receiver, fault.ended) == ("mtu", name, None) for fault in facts.link_faults):
-        return  # `large_packets_lost`
+    elif any(fault.receiver == name and not fault.ended and fault.may_be_mtu for fault in facts.link_faults):
+        return  # the link's own finding names the MTU
     elif name in view.closing and not has_leader(facts, view):
         text = Description("closes new connections instead of starting TLS", "the other members use TLS")
         yield _finding("inbound_failed", name, text, Advice("check its TLS settings and its log"))

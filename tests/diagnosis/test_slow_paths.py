@@ -170,6 +170,13 @@ def test_the_queue_behind_resent_entries_is_not_offered_as_their_cause():
     assert "round-trip" not in found
 
 
+def test_a_host_that_ignores_only_large_packets_may_have_an_mtu_problem():
+    """The leader's full-sized segments are dropped at this follower, whose probes of the leader succeed."""
+    found = line("large-inbound.probed")
+    assert "the MTU of the path" in found
+    assert "does not answer the packets" not in found
+
+
 def test_a_follower_whose_responses_are_lost_is_not_hung():
     """A switch drops the packets of node2 above 200 bytes. Its bare ACKs are 16 KB ahead of what has arrived."""
     found = line("lost-responses")

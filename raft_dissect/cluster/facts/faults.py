@@ -3,6 +3,7 @@
 from typing import Literal, NamedTuple
 
 from raft_dissect.cluster.facts.servers import ServerName
+from raft_dissect.cluster.thresholds import LARGE_SEGMENT
 from raft_dissect.util.reprs import brief
 from raft_dissect.values import Place
 
@@ -119,6 +120,12 @@ class LinkFault(NamedTuple):
     def proves_firewall(self) -> bool:
         """Whether a partition, which may be at either end, is ruled out."""
         return self.kind == "rejected" or self.is_selective
+
+    @property
+    def may_be_mtu(self) -> bool:
+        """Whether only large segments are known to be lost, while other packets passed."""
+        is_large = (self.size or 0) >= LARGE_SEGMENT
+        return self.kind == "mtu" or (self.kind == "blocked" and is_large and self.is_selective)
 
     @property
     def stops_raft(self) -> bool:
