@@ -12,6 +12,7 @@ from tests.support.build.scripts import Script, command
 from tests.support.build.tcp_fields import sent_at
 from tests.support.build.transformations import by_time, numbered
 from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
 
 WITH_STANDBY, WITH_SPARE = (*THREE, "standby"), (*THREE, "spare")
 
@@ -121,3 +122,12 @@ def test_a_voter_that_is_repeatedly_slow_is_named(health):
     line = health(host(1, THREE, {}), script.packets(), 4)
     milliseconds = line.partition("server node3 takes ")[2].partition(" ms per write: check its disk")[0]
     assert float(milliseconds) == pytest.approx(800, abs=10)
+
+
+def recorded(name):
+    return run("health", str(TEST_DATA / f"services/{name}.pcapng.xz")).out
+
+
+def test_a_server_that_accepts_a_connection_after_a_refused_probe_is_no_longer_down():
+    """The only voter is in a restart loop, and listens again 1.2 s after the last probe of this spare."""
+    assert recorded("back-after-probe").startswith("unknown: ")

@@ -123,9 +123,13 @@ def _layered(
 
 
 def _continued(earlier: list[Absence], present: Absence) -> list[Absence]:
-    """Join a server's present state to its ongoing absence, which gives the start. A probe only adds to a vague one."""
+    """Join a server's present state to its ongoing absence, which gives the start.
+
+    A probe only adds to a vague absence, and says nothing about the time after the server's return.
+    """
     ongoing = [absence for absence in earlier if absence.ended is None]
-    if present.evidence == "probe" and not all(absence.is_vague or absence.unwatched for absence in ongoing):
+    is_back = not ongoing and any(_until_ns(absence) > present.place.time_ns for absence in earlier)
+    if present.evidence == "probe" and (is_back or not all(found.is_vague or found.unwatched for found in ongoing)):
         return earlier
     begun = min(absence.begun for absence in (*ongoing, present))
     return [*(absence for absence in earlier if absence.ended), present._replace(begun=begun)]
