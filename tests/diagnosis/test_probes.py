@@ -131,3 +131,8 @@ def recorded(name):
 def test_a_server_that_accepts_a_connection_after_a_refused_probe_is_no_longer_down():
     """The only voter is in a restart loop, and listens again 1.2 s after the last probe of this spare."""
     assert recorded("back-after-probe").startswith("unknown: ")
+
+
+def test_a_leader_that_has_lost_both_followers_says_that_it_cannot_commit():
+    """One follower is paused and the other unplugged. With a network latency of 2 s, it steps down after a minute."""
+    assert "10.77.0.1 is leader, but too few voters respond for it to commit" in recorded("leader-without-voters")
