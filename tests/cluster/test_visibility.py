@@ -63,6 +63,16 @@ def followers_answer() -> Script:
     return script
 
 
+def test_a_follower_that_misses_heartbeats_does_not_show_that_the_leader_was_elected_later() -> None:
+    """Only two servers are visible. The pre-vote for term 3 shows that term 2 had begun long before."""
+    script = Script().request_vote(2, 1, 3, pre=1).at(1500)
+    for _ in range(5):
+        beat(script, 1, 2, voters=(1, 2)).wait(500)
+    facts = script.facts()
+    assert gaps(facts) == []
+    assert [cause for *_, cause in unknown(facts)] == ["one_place"]
+
+
 def test_responses_prove_a_leader_that_is_not_in_the_capture() -> None:
     script = elect(followers_answer().at(8000), 2, 3, voters=(2, 3))
     facts = script.at(9000).append(2, 3, 3, (1, 1)).facts()

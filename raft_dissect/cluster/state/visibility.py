@@ -90,14 +90,15 @@ class Visibility:
         # A leader that appears without an election has led alone, even if all its connections are new.
         if gap.begins and not inside and (gap.cause != "start" or gap.ended_by == "elected"):
             return "begun_midway"
-        if self._places and (self._was_led_before(gap, inside) or not self._majority_has_no_leader(gap, inside)):
-            return "one_place"
-        return None
+        is_hidden = self._places and (gap.ended_by == "returned" or not self._majority_has_no_leader(gap, inside))
+        return "one_place" if is_hidden or self._was_led_before(gap, inside) else None
 
     def _was_led_before(self, gap: Leaderless, elections: Sequence[Election]) -> bool:
-        """Whether the leader after a period may have led throughout. The observer's own pre-votes elect nobody."""
-        is_own = all(election.pre_vote and election.candidate in self._places for election in elections)
-        return gap.ended_by == "returned" or (gap.begins and gap.ended_by == "elected" and is_own)
+        """Whether the first leader may have led throughout. The pre-votes of one other server elect nobody."""
+        first = leader_at(self._leaderships, gap.last) if gap.begins and gap.ended_by == "elected" else None
+        candidates = {election.candidate for election in elections}
+        is_alone = candidates <= self._places or (len(candidates) == 1 and first and first.leader not in candidates)
+        return first is not None and bool(is_alone) and all(election.pre_vote for election in elections)
 
     def _may_be_pause(self, gap: Leaderless) -> bool:
         """Whether the leader's next heartbeat may not be due yet, and nothing else shows that it has stopped."""
