@@ -331,6 +331,9 @@ def _about_behind(facts: ClusterFacts, name: ServerName, findings: Sequence[Find
     for view in facts.hosts:
         if view.server is not None and view.has_slow_link and name in dict(view.slow_peers):
             return Step(f"the link of {server(view.server)} is too slow to keep {server(name)} up to date", "")
+    for loss in (found for found in findings if found.kind == "retransmissions" and is_ongoing(found)):
+        if name in loss.servers[1:] and len(loss.servers) > 2:  # the loss has a step of its own
+            return Step(f"{server(name)} lags behind over the lossy link of {server(loss.servers[0])}", "")
     action = "check its disk, its log and the bandwidth to it"
     backlogs = (backlog for backlog in facts.backlogs if backlog.follower == name)
     is_progressing = any(backlog.seconds_left or backlog.evidence == "transfer" for backlog in backlogs)

@@ -185,10 +185,15 @@ def test_a_follower_whose_responses_are_lost_is_not_hung():
 
 @pytest.mark.parametrize(
     ("name", "named"),
-    [("lossy-leader", "% at server 10.77.0.5, on its links"), ("lossy-leader.probed", "10.77.0.5 has retransmitted")],
+    [
+        ("lossy-leader", "% at server 10.77.0.5, on its links"),
+        ("lossy-leader.probed", "10.77.0.5 has retransmitted"),
+        ("lossy-leader.of-three", "% between servers 10.77.0.3 and 10.77.0.1"),
+        ("lossy-leader.lagging", "node1 lags behind over the lossy link of server node2; server node2 has packet loss"),
+    ],
 )
 def test_a_leader_that_loses_half_its_packets_blames_no_follower(name, named):
-    """The switch port of the leader, 10.77.0.5, is policed to 20 packets per second. The other four are sound."""
+    """The switch polices the leader's port to 20 packets per second, or in the last two cases drops 45 % of them."""
     found = line(name)
     assert named in found
     assert "unresponsive" not in found

@@ -30,12 +30,16 @@ def loss_rate(losses: Sequence[Loss], least_seconds: int) -> float | None:
     return rate if len(seconds) >= least_seconds and rate >= thresholds.MIN_LOSS_RATE else None
 
 
-def loses_on_several_links(name: ServerName, first_ns: int, last_ns: int, evidence: Evidence) -> bool:
-    """Whether a server's own link was so lossy in a period, or just before it, that any connection may have stalled."""
+def may_be_own_loss(name: ServerName, peer: ServerName, first_ns: int, last_ns: int, evidence: Evidence) -> bool:
+    """Whether a server's own link may have stalled its connections with a peer in a period.
+
+    That takes heavy loss in or just before the period on two of its other links, or on the only one.
+    """
     period = range(first_ns - thresholds.STABLE_NS, last_ns + 1)
     by_peer: dict[ServerName, list[Loss]] = {}
     for client, listener, route in evidence.contacts:
-        if route.losses and name in (client, listener):
+        if name in (client, listener) and peer not in (client, listener):
             losses = by_peer.setdefault(listener if client == name else client, [])
             losses += (loss for loss in route.losses if loss.place.time_ns in period)
-    return sum((loss_rate(losses, LOSSY_SECONDS) or 0) >= _STALLING_RATE for losses in by_peer.values()) > 1
+    lossy = sum((loss_rate(losses, LOSSY_SECONDS) or 0) >= _STALLING_RATE for losses in by_peer.values())
+    return lossy > 1 or lossy == len(by_peer) == 1

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts.hosts import HostView, MissingRoutes
-from raft_dissect.cluster.network.loss_rates import loses_on_several_links
+from raft_dissect.cluster.network.loss_rates import may_be_own_loss
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.host_connections import with_connections
 from raft_dissect.cluster.state.hosts import is_sending
@@ -110,17 +110,26 @@ def _attributed(view: HostView, facts: ClusterFacts, evidence: Evidence, observa
     rebound = {name for found in facts.rebindings if found.is_proven and not found.is_over for name in found.servers}
     losses = (loss for _, _, route in observations.all_routes() for loss in route.losses)
     is_lossy = any(view.place.time_ns - loss.place.time_ns <= RECENT_NS for loss in losses)
-    probed_ns = view.place.time_ns
-    is_own = view.server is not None and loses_on_several_links(view.server, probed_ns, probed_ns, evidence)
     view = view._replace(without_port=tuple(name for name, probe in view.probes if probe.outcome == "no_port"))
     probes = tuple(
         (name, probe)
         for name, probe in view.probes
         if name not in (*view.without_port, *view.misled)
         if probe.outcome == "responded" or (name not in view.unrouted and rebound.isdisjoint((name, view.server)))
-        if not (probe.outcome in ("timeout", "stalled") and (is_own or (is_lossy and is_sending(facts, name))))
+        if not (probe.outcome in ("timeout", "stalled") and is_lossy and _may_be_loss(facts, view, name, evidence))
     )
     return view._replace(probes=probes, reopened=tuple(found for found in view.reopened if found[0] not in rebound))
+
+
+def _may_be_loss(facts: ClusterFacts, view: HostView, peer: ServerName, evidence: Evidence) -> bool:
+    """Whether lost packets may explain a failed probe: the peer does work, or the probing leader's link is lossy.
+
+    Loss at a follower is no such reason, because its only busy link is that to the leader.
+    """
+    leader, probed_ns = facts.current_leader and facts.current_leader.leader, view.place.time_ns
+    if leader is None or leader != view.server or is_sending(facts, peer):
+        return is_sending(facts, peer)
+    return may_be_own_loss(leader, peer, probed_ns, probed_ns, evidence)
 
 
 def _same_address(listed: Sequence[ListedServer]) -> tuple[ServerName, ...]:

@@ -14,7 +14,7 @@ from operator import or_
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.network.loss_rates import loses_on_several_links
+from raft_dissect.cluster.network.loss_rates import may_be_own_loss
 from raft_dissect.cluster.state.causes import STOPPED, attempts, verdict
 from raft_dissect.cluster.state.hosts import is_unreachable, singled_out
 from raft_dissect.util.units import NEVER_NS
@@ -310,7 +310,7 @@ class Observers:
         )
         # After an outage at the observer, new client connections work long before the peers' Raft connections do.
         needs_raft = "raft unanswered" in episode.attempts and not is_delivered
-        if needs_raft and (self._is_left_out(observer, episode) or loses_on_several_links(observer, *tested, evidence)):
+        if needs_raft and (self._is_left_out(observer, episode) or may_be_own_loss(observer, name, *tested, evidence)):
             return False
         if any(self._witnesses(observer, *found, episode, tested) for found in self._inbound(observer, needs_raft)):
             return True
