@@ -1,4 +1,7 @@
-"""Findings about TLS records that a member rejects, as it does if they were corrupted behind TCP's checksum."""
+"""Findings about TLS records that a member rejects, as it does if they were corrupted behind TCP's checksum.
+
+A connection whose plaintext `--process` records shows no TLS records, so that its end counts only as a broken one.
+"""
 
 from __future__ import annotations
 
