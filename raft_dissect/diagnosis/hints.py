@@ -44,7 +44,8 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
         least_ms = STABLE_NS / 1e6 if is_leader else 0  # younger connections are a doubt there
         older = {peer: history for peer, history in histories.items() if history.quiet_ms >= least_ms}
         yield from _reconnections(view, process.started_ns, older)
-    yield from _past_losses(view.server, {peer: history for peer, history in histories.items() if peer not in named})
+    explained = {*named, *view.unacknowledging}
+    yield from _past_losses(view.server, {peer: found for peer, found in histories.items() if peer not in explained})
     if process.has_proxy:
         yield Step(
             f"{name} runs with an HTTPS proxy that does not exempt all members",

@@ -192,3 +192,11 @@ def test_the_successor_of_a_failed_member_is_not_suspected_for_its_new_connectio
     facts = host(1, (*THREE, "spare"), probes={4: "refused"}, process=process, term_seconds=900)
     said = run("health", write_inspected(tmp_path, facts, LEADING)).out
     assert ("node4 refuses connections" in said, "node2" in said) == (True, False)
+
+
+def test_a_stuck_connection_is_not_also_reported_as_intermittent_loss(tmp_path):
+    history = PeerHistory(address(2), 800_000, 1000, 50)
+    process = RUNNING._replace(histories=(history,), unacknowledging=("10.0.0.2",))
+    found = run("health", write_inspected(tmp_path, host(1, process=process), LEADING)).out
+    assert "keeps retransmitting" in found
+    assert _LOSSY not in found
