@@ -197,3 +197,10 @@ def test_a_leader_that_loses_half_its_packets_blames_no_follower(name, named):
     found = line(name)
     assert named in found
     assert "unresponsive" not in found
+
+
+def test_a_follower_that_is_receiving_a_long_message_has_not_lost_contact():
+    """The check begins inside a message that takes seconds to arrive, and that the trace therefore cannot read."""
+    found = line("mid-transfer.follower")
+    assert "server 10.77.0.2 follows the leader" in found
+    assert "contact" not in found

@@ -67,7 +67,8 @@ class _Server:
         )
         if unattributed and self._raft.last_until(self._end.time_ns) is None:
             return True
-        if "host answered" not in episode.attempts or self._facts.estimated or not self._evidence.sees_tls_hellos:
+        has_unread = self._evidence.sees_tls_hellos or any(self._name == at.transfer_from for at in self._facts.hosts)
+        if "host answered" not in episode.attempts or self._facts.estimated or not has_unread:
             return False
         since_ns = episode.begun.time_ns + thresholds.TOGETHER_NS
         steady = self._evidence.requests_from(self._name).sustained_from(since_ns, self._timing.following_ns // 2)
