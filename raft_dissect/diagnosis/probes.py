@@ -243,6 +243,8 @@ def _failed_probe(facts: ClusterFacts, view: HostView, name: ServerName, probe: 
     role = next((member.role for other, member in facts.listed if other == name), None)
     if role == "spare" and name != view.server and probe.outcome != "stalled":
         action += ", or remove this spare from the cluster if it has left"
+    elif role == "voter" and probe.outcome == "refused" and not (is_absent or is_sending(facts, name)):
+        action += ", and stop no other voter meanwhile"  # it is probably down, but is not counted as missing
     text = Description(f"{server(name)} {fault}", detail, quorum_impact(facts, name) if is_absent else "")
     return _warning("probe_failed", [name], text, Advice(action))
 

@@ -69,7 +69,7 @@ def test_a_follower_that_sees_no_fault_says_so_and_stays_unknown(capture, probes
 @pytest.mark.parametrize(
     ("outcome", "state", "missing"),
     [
-        ("refused", "unresponsive", 1),
+        ("refused", "unresponsive", 0),
         ("stalled", "hung", 1),
         ("timeout", "unreachable", 0),
         ("rejected", "unreachable", 0),
@@ -80,6 +80,13 @@ def test_a_follower_names_the_voter_that_fails_its_probe(capture, outcome, state
     assert (record["state"], states(record)) == ("degraded", ["leader", "follower", state])
     assert len(record["missing"]) == missing
     assert record["next_step"].startswith("server 10.0.0.3 ")
+
+
+def test_a_follower_warns_of_a_refusing_voter_without_claiming_a_fault_tolerance(capture):
+    """The voter may have lost only its listener, and still follow the leader on the connections that it has."""
+    record = health(capture(host(2, probes={3: "refused"}), FOLLOWING))
+    assert record["may_fail"] is None
+    assert record["next_step"].endswith("and stop no other voter meanwhile")
 
 
 def test_only_the_leader_sees_that_a_refusing_voter_has_no_connection_left(capture):

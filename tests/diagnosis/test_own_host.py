@@ -144,7 +144,7 @@ def test_a_follower_that_its_own_list_calls_a_spare_does_not_vouch_for_the_clust
     assert line.startswith("unknown: server node2 follows the leader, server node1, but its member list has it as a")
 
 
-@pytest.mark.parametrize(("refusing", "kinds"), [((2,), ["unresponsive"]), ((2, 3), ["down", "down"])])
+@pytest.mark.parametrize(("refusing", "kinds"), [((2,), []), ((2, 3), ["down", "down"])])
 def test_a_spare_cannot_tell_why_one_voter_refuses_while_the_others_respond(capture, refusing, kinds):
     facts = host(4, ("voter", "voter", "voter", "spare"), dict.fromkeys(refusing, "refused"))
     assert [absence.kind for absence in analyze(capture(facts)).all_clusters[0].absences] == kinds

@@ -44,7 +44,7 @@ def _probed(facts: ClusterFacts, view: HostView, name: ServerName, outcome: Prob
     is_unseen = not facts.last_seen(name) and all(failure.receiver != name for failure in facts.unreached)
     is_led_elsewhere = leader.leader != view.server if leader else view.is_spare and has_responding_quorum(facts, view)
     if outcome == "refused" and is_unseen and is_led_elsewhere and name != view.server:
-        return attempts("address refused")
+        return attempts()
     if outcome in _ANSWERED:
         return attempts(_ANSWERED[outcome])
     if outcome == "responded" or leader is None or not leader.leader == view.server != name:
