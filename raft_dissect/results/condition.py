@@ -489,7 +489,7 @@ def _why_followers_are_unknown(facts: ClusterFacts, leader: ServerName, members:
     followers = [name for name in members.voters if name not in absent]
     if facts.vantage == leader and members.is_known and members.unseen:
         return f"{server(leader)} is leader, but the capture shows no Raft response from {servers(members.unseen)}"
-    if members.lacking:
+    if members.lacking and members.shows_all:
         return f"{server(leader)} is leader, but too few voters respond for it to commit writes"
     if not followers:
         return _pause(facts) or f"{server(leader)} is leader, but no follower is visible"
