@@ -379,7 +379,7 @@ class Analysis:
             election_timeout=timeout.seconds,
             leaderships=facts.leaders,
             unread=unread,
-            pause_ns=timing(SLOWEST).pause_ns if timeout.at_most is None else 0,
+            pause_ns=timing(SLOWEST if timeout.at_most is None else timeout.seconds).pause_ns,
         )
 
     def evidence(self, end_ns: int) -> Evidence:

@@ -15,7 +15,7 @@ from raft_dissect.cluster.state.hosts import (
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
-from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
+from raft_dissect.cluster.thresholds import FAILING_NS, JUST_NOW_NS, WRITING_NS
 from raft_dissect.diagnosis.doubts import first_doubt, misdirected, unexplained_delay
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import short_uptimes, stuck_connections, unusual_paths
@@ -425,7 +425,7 @@ def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], ste
     if len(facts.hosts) == 1 and (step := _left_out(facts, facts.hosts[0]) or _unconnected(facts, facts.hosts[0])):
         return step.fault, step.action
     cause = facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"
-    if cause == "begun_midway" and (pause := _pause(facts)):
+    if cause == "begun_midway" and (pause := _pause(facts, JUST_NOW_NS)):
         return pause, "capture for longer"
     if facts.hosts and cause in ("one_sender", "one_place", "unseen_leader"):  # our own capture has both directions
         return _LEADER_UNKNOWN["one_place"][0], "run `health` on the other voters"
@@ -433,11 +433,11 @@ def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], ste
     return _LEADER_UNKNOWN["one_place" if is_unanswered else cause]  # an absence means that responses would show
 
 
-def _pause(facts: ClusterFacts) -> str:
+def _pause(facts: ClusterFacts, least_ns: int) -> str:
     """Describe a silence of the last leader, which gives its followers nothing to answer; empty if there is none."""
     last = max(facts.leaders, key=lambda leadership: leadership.last, default=None)
     silent_ns = facts.end.time_ns - last.last.time_ns if last and facts.end else 0
-    if last is None or silent_ns < facts.timing.pause_ns:
+    if last is None or silent_ns < least_ns:
         return ""
     return f"no heartbeat from the last leader ({server(last.leader)}) has been seen for {duration(silent_ns / 1e9)}"
 
@@ -492,6 +492,6 @@ def _why_followers_are_unknown(facts: ClusterFacts, leader: ServerName, members:
     if members.lacking and members.shows_all:
         return f"{server(leader)} is leader, but too few voters respond for it to commit writes"
     if not followers:
-        return _pause(facts) or f"{server(leader)} is leader, but no follower is visible"
+        return _pause(facts, facts.timing.pause_ns) or f"{server(leader)} is leader, but no follower is visible"
     visible = "one follower" if len(followers) == 1 else f"{len(followers)} followers"
     return f"{server(leader)} is leader, but the capture shows only {visible} ({servers(followers)})"

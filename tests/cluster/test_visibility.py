@@ -18,6 +18,7 @@ from raft_dissect.report.names import ServerNames
 from raft_dissect.report.text.as_text import report_text
 from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
+from raft_dissect.results.condition import condition
 from raft_dissect.values import Message
 from tests.support.build.elections import beat, elect, milliseconds
 from tests.support.build.packets import MILLISECOND, SECOND
@@ -71,6 +72,16 @@ def test_a_follower_that_misses_heartbeats_does_not_show_that_the_leader_was_ele
     facts = script.facts()
     assert gaps(facts) == []
     assert [cause for *_, cause in unknown(facts)] == ["one_place"]
+
+
+def test_a_new_leader_may_pause_for_the_heartbeat_interval_of_its_cluster() -> None:
+    """Heartbeats are 3 s apart. The capture ends 3.2 s after the new leader's first ones."""
+    script = Script()
+    for second in range(0, 30, 3):
+        beat(script.at(1000 * second), 1, 2)
+    facts = elect(script.at(70_000), 2, 3).at(73_200).result(3, 2, 3, 1).facts()
+    assert [gap.ended_by for gap in facts.leaderless] == ["elected"]
+    assert condition(facts, ()).reason.startswith("no heartbeat from the last leader (server 2) has been seen")
 
 
 def test_responses_prove_a_leader_that_is_not_in_the_capture() -> None:

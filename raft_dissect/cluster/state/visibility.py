@@ -47,7 +47,7 @@ class Visibility:
         unread: Sequence[Unread] = (),
         pause_ns: int = 0,
     ) -> None:
-        """`pause_ns` is the longest pause that a healthy leader may make, if its heartbeat interval is unknown."""
+        """`pause_ns` is the longest pause that a healthy leader may make. A new one has shown no rhythm of its own."""
         self._pause_ns = pause_ns
         self._leaderships = leaderships
         self._unread = unread
