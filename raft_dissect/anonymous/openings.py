@@ -7,6 +7,7 @@ from array import array
 from typing import TYPE_CHECKING
 
 from raft_dissect import wire
+from raft_dissect.streams.tls_records import next_record
 from raft_dissect.tls import records
 
 if TYPE_CHECKING:
@@ -18,8 +19,6 @@ if TYPE_CHECKING:
 _PROTOCOL_WORD, _REQUEST_HEAD = 8, 8
 _HTTP_END = b"\r\n\r\n"
 _HTTP_START = re.compile(rb"HTTP/1\.[01] \d{3} |HTTP/1\.|[A-Z]+ /?")
-_MAJOR_VERSION = 3
-"""The second byte of every TLS record."""
 _HELLOS = (1, 2)
 _ALERT_LEVELS = (1, 2)
 _ALERT_LENGTH, _HELLO_HEAD = 2, 4
@@ -55,8 +54,12 @@ class Openings:
                 self._start = chunk.position
             self._first += chunk.data
             self._recognise()
-        if self._next is not None or (len(chunk.data) > 1 and chunk.data[1] == _MAJOR_VERSION):  # for speed
-            self._follow_records(chunk)
+        if self._next is not None:
+            self._follow_records(chunk, self._next)
+        elif records.is_record(chunk.data):
+            self._follow_records(chunk, chunk.position)
+        elif (self.is_tls or not self.has_start) and (at := next_record(chunk.data)) is not None:
+            self._follow_records(chunk, chunk.position + at)
 
     def hole(self, position: int, size: int, before: Place, place: Place, cut: bool) -> None:  # noqa: ARG002 - a Sink
         """Record a gap in the stream."""
@@ -90,9 +93,8 @@ class Openings:
             self._start += opening.length
             self._first = self._first[opening.length :] if opening.kind == "http" else None  # dqlite may follow
 
-    def _follow_records(self, chunk: Chunk) -> None:
+    def _follow_records(self, chunk: Chunk, start: int) -> None:
         is_chained = self._next is not None
-        start = chunk.position if self._next is None else self._next
         data = self._partial + chunk.data[start + len(self._partial) - chunk.position :]
         at = 0
         while records.is_record(header := data[at : at + records.HEADER]):

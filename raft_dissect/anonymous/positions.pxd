@@ -15,15 +15,15 @@ cdef object _NOWHERE
 
 
 cdef class Positions:
-    cdef dict _directions, _partial
+    cdef dict _directions, _partial, _strays
     cdef object _engine, _on_members
     cdef long long _pending
     cdef readonly dict openings
     cdef readonly object streams, starts, ends
 
     @cython.locals(
-        data=bytes, tcp=Py_ssize_t, size=Py_ssize_t, direction=Direction, sequence="long long", reassembly=Reassembly,
-        start="long long", frame="long long", chunk=Chunk,
+        data=bytes, key=bytes, tcp=Py_ssize_t, size=Py_ssize_t, direction=Direction, sequence="long long",
+        reassembly=Reassembly, start="long long", frame="long long", chunk=Chunk,
     )
     cpdef Py_ssize_t add_plain(self, PlainPackets plain, PacketBlock block, Py_ssize_t index, Py_ssize_t end) except -1
 

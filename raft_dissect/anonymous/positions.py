@@ -11,6 +11,7 @@ from raft_dissect.streams.checksum import TcpHeader, tcp_header
 from raft_dissect.streams.directions import UNKNOWN
 from raft_dissect.streams.reassembly import Chunk, Reassembly
 from raft_dissect.util import octets
+from raft_dissect.util.bounded import trim
 from raft_dissect.values import Place
 from raft_dissect.values.clients import ClientMessage
 from raft_dissect.wire.client_codec import HEAD
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 _NO_STREAM = -1
 _MAX_PENDING = 32 * 1024 * 1024
 """Maximum bytes buffered behind gaps, across all streams. Beyond this limit, the gaps are skipped."""
+_MAX_STRAYS = 512
 _SYN, _SERVERS, _TYPE_AT = segments.SYN, member_lists.SERVERS, member_lists.TYPE_AT
 _NOWHERE = Place(0, 0)
 """The place of every chunk. Only positions matter here."""
@@ -42,6 +44,7 @@ class Positions:
         "_on_members",
         "_partial",
         "_pending",
+        "_strays",
         "ends",
         "openings",
         "starts",
@@ -54,6 +57,8 @@ class Positions:
         self._on_members = on_members
         self._partial: dict[int, tuple[int, bytes]] = {}  # member lists by stream number: position and bytes so far
         self._pending = 0
+        self._strays: dict[bytes, tuple[int, Segment]] = {}
+        """By direction, the index and the segment that the engine holds, because it may begin a new connection."""
         self.openings: dict[int, tuple[Reassembly, Openings]] = {}
         """By stream number."""
         self.streams, self.starts, self.ends = array("q"), array("q"), array("q")
@@ -61,14 +66,26 @@ class Positions:
 
     def add(self, packet: Packet, segment: Segment | None) -> None:
         """Process the next packet, and the TCP segment that it completes."""
-        found = None if segment is None else self._engine.position(segment)
-        if segment is None or found is None:
-            self._append(_NO_STREAM, 0, 0)
+        index = len(self.streams)
+        self._append(_NO_STREAM, 0, 0)
+        direction = None if segment is None else self._directions.get(segment.key)
+        if segment is None or direction is None:
             return
+        if direction.stray is None and (held := self._strays.pop(segment.key, None)) and not segment.flags & _SYN:
+            self._locate(*held)
+        elif direction.stray is not None and direction.stray_place.frame == packet.frame:
+            self._strays[segment.key] = index, segment
+            trim(self._strays, _MAX_STRAYS)
+        self._locate(index, segment)
+
+    def _locate(self, index: int, segment: Segment) -> None:
+        """Assign a packet to the stream that its direction has now."""
+        found = self._engine.position(segment)
+        assert found is not None  # the caller has found the direction
         (stream, start), is_syn = found, bool(segment.flags & _SYN)
-        self._append(stream.number, start, start + segment.length)
+        self.streams[index], self.starts[index], self.ends[index] = stream.number, start, start + segment.length
         if segment.length or is_syn:
-            chunk = Chunk(start, segment.data, start + segment.length, packet.frame, _NOWHERE)
+            chunk = Chunk(start, segment.data, start + segment.length, index + 1, _NOWHERE)
             chunk.header = tcp_header(segment)
             self._take(stream, chunk, segment.sequence, is_syn)
 
@@ -77,8 +94,9 @@ class Positions:
         data = block.buffer
         while index < end and plain.parse(block, index):
             tcp, size = plain.tcp, plain.end - plain.payload
-            direction = self._directions.get(plain.hosts + octets.part(data, tcp, 4))
-            if direction is None or data[tcp + 13] & _SYN:
+            key = plain.hosts + octets.part(data, tcp, 4)
+            direction = self._directions.get(key)
+            if direction is None or data[tcp + 13] & _SYN or direction.stray is not None or key in self._strays:
                 break
             sequence, reassembly = octets.u32be(data, tcp + 4), direction.reassembly
             start = reassembly.position(sequence)

@@ -84,6 +84,23 @@ def test_tls_record_headers_survive_any_segmentation_and_reordering(
     assert b"".join(data for _, data in sorted(after.items())) == stream(b"\0")
 
 
+def test_tls_record_headers_survive_if_no_segment_starts_with_one(tmp_path: Path) -> None:
+    def stream(content: bytes) -> bytes:
+        return content * 700 + (b"\x17\x03\x03\x07\xd0" + content * 2000) * 3
+
+    file = written(Connection().segments(stream(b"S"), sizes=(1400,) * 5), tmp_path)
+    assert b"".join(segment.data for segment in segments(anonymized(file, tmp_path))) == stream(b"\0")
+
+
+def test_first_plaintext_message_survives_after_the_ciphertext_of_its_connection(tmp_path: Path) -> None:
+    """`health` attaches to the server after its capture has begun, and the plaintext has new sequence numbers."""
+    vote = struct.pack("<7Q", table.REQUEST_VOTE, 40, 2, 1, 26, 1, 2)
+    payloads = (b"\x17\x03\x03\0\x10" + bytes(16), vote, vote)
+    parts = (tcp(CLIENT, SERVER, at, 1, ACK, data) for at, data in zip((1, 2**31, 2**31 + 56), payloads, strict=True))
+    file = written([ethernet(ipv4(CLIENT.host, SERVER.host, part)) for part in parts], tmp_path)
+    assert len(events(anonymized(file, tmp_path), Message)) == 2
+
+
 @pytest.mark.parametrize("has_request", [True, False])
 def test_member_list_names_the_pseudonym_of_its_responder(has_request: bool, tmp_path: Path) -> None:
     dialogue = Dialogue(opened=has_request)
