@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.facts import Snapshot
 from raft_dissect.cluster.state.silent import untimed_pause_ns
+from raft_dissect.diagnosis.visibility import is_past_term
 from raft_dissect.events.kinds import KINDS, ConnectionChange, Restart
 from raft_dissect.values import Place
 
@@ -81,8 +82,7 @@ def certain_events(
     """
     yield from _servers(facts, emitted)
     yield from _connections(facts, emitted)
-    for change in emitted.appended("term_change", facts.term_changes):
-        yield CertainEvent("term_change", change.place, change, (change.place, change.new), (change.server, change.new))
+    yield from _terms(facts, emitted)
     yield from _elections(facts, horizon, emitted)
     yield from _leaders(facts, horizon, endings, emitted)
     yield from _configurations(facts)
@@ -92,6 +92,14 @@ def certain_events(
     for transfer in facts.transfers:
         if _is_over(transfer, horizon):
             yield CertainEvent("transfer_ended", transfer.led or transfer.place, transfer, (transfer.place,))
+
+
+def _terms(facts: ClusterFacts, emitted: EmittedFacts) -> Iterator[CertainEvent]:
+    for change in emitted.appended("term_change", facts.term_changes):
+        is_first = change.old is None and change.cause != "restart"
+        if not (is_first and is_past_term(facts, change.new, change.place, change.server)):
+            key = change.place, change.new
+            yield CertainEvent("term_change", change.place, change, key, (change.server, change.new))
 
 
 def _configurations(facts: ClusterFacts) -> Iterator[CertainEvent]:

@@ -87,6 +87,13 @@ def test_a_queued_heartbeat_of_a_former_leader_starts_no_leadership() -> None:
     assert leader_events(script) == [("leader", 3, 2)]
 
 
+def test_a_retransmitted_response_to_a_former_leader_lowers_no_term_and_hides_no_leader() -> None:
+    script = Script().append(2, 3, 3, (1, 1)).result(3, 2, 3, 1).at(5000).result(3, 1, 2, 1)
+    found = events(script.at(5100).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1).packets())
+    assert {event.fact.new for event in found if isinstance(event.fact, TermChange)} == {3}
+    assert "unseen_leader" not in [finding.kind for finding in analyze(script.packets()).findings]
+
+
 def leader_events(script: Script) -> list[tuple[object, ...]]:
     return sorted(
         (event.kind, event.fact.term, event.fact.leader)
