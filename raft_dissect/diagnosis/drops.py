@@ -36,7 +36,7 @@ def kernel_faults(view: HostView) -> Iterator[Step]:
     if view.server is None:
         return
     host = f"the host of {server(view.server)}"
-    for name in view.shadowed:
+    for name in (name for name in view.shadowed if name not in view.same_address):  # otherwise its name is wrong
         yield Step(
             f"{host} also has the address of {server(name)}, and nothing listens there",
             "check `ip address`, unless both servers run on this host",

@@ -44,7 +44,7 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
         least_ms = STABLE_NS / 1e6 if is_leader else 0  # younger connections are a doubt there
         older = {peer: history for peer, history in histories.items() if history.quiet_ms >= least_ms}
         yield from _reconnections(view, process.started_ns, older)
-    explained = {*named, *view.unacknowledging}
+    explained = {*named, *view.unacknowledging, *dict(view.slow_peers)}  # a late ACK causes a retransmission too
     yield from _past_losses(view.server, {peer: found for peer, found in histories.items() if peer not in explained})
     if process.has_proxy:
         yield Step(

@@ -160,6 +160,13 @@ def test_the_connections_show_trouble_from_before_the_check(tmp_path, age, retra
     assert sum("connections" in remark for remark in record["remarks"]) == len(hints)
 
 
+def test_retransmissions_on_a_slow_path_are_not_reported_as_loss(tmp_path):
+    process = RUNNING._replace(histories=(PeerHistory(address(2), 800_000, 1000, 50, round_trip_ms=1000),))
+    line = run("health", write_inspected(tmp_path, host(1, process=process), LEADING)).out
+    assert "round-trip time from server node1 to server node2 is 1 s" in line
+    assert "retransmitted" not in line
+
+
 @pytest.mark.parametrize(
     ("age", "retransmissions", "seconds", "doubt"),
     [(8, 0, 5, "were opened moments ago"), (600, 60, 5, "may recur"), (600, 60, 15, ""), (600, 0, 5, "")],

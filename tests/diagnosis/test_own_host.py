@@ -128,6 +128,13 @@ def test_two_names_with_one_address_are_named(capture, role, state):
     assert line.startswith(state)
 
 
+def test_a_name_that_resolves_to_this_host_is_not_taken_for_a_second_address(capture):
+    facts = named(host(1, probes={}, shadowed=("node3.test:9001",)), 1, 2, 1)
+    line = run("health", capture(facts, LEADING)).out
+    assert "to the same host, 10.0.0.1" in line
+    assert "`ip address`" not in line
+
+
 def test_a_failed_probe_of_a_name_shows_the_address_that_it_tried(capture):
     facts = named(host(2, probes={3: "timeout"}), 1, 2, 77)
     assert "and that 10.0.0.77 is its address" in run("health", capture(facts, FOLLOWING)).out
