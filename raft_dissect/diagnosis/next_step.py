@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 _ABSENCES: dict[AbsenceKind, Step] = {
     "down": Step("is down", "start it"),
-    "gone": Step("is unreachable", "check its host, its address and its link"),
+    "gone": Step("is unreachable", "check its host, link, address and firewall"),
     "hung": Step("is hung", "check its process and its disk"),
     "cut_off": Step("is cut off", "check the network and the firewalls on the path to it"),
     "unresponsive": Step("is unresponsive", "check its process and the network to it"),

@@ -103,7 +103,7 @@ def _missing(fact: Absence) -> str:
         "down": "{server} is down: host reachable, process not running",
         "gone": "{server} is unreachable: its host sends no TCP ACKs",
         "hung": "{server} is hung: its host sends TCP ACKs, but the process does not respond",
-        "cut_off": "{server} is cut off: it is running, but its link to the leader is blocked",
+        "cut_off": "{server} is cut off: it is running, but a link that it needs is blocked",
         "unresponsive": "{server} is unresponsive",
     }[fact.kind]
 

@@ -47,7 +47,7 @@ LINES = {
     "handover": "degraded: server 1 is leader (term 3, since 13:19:21); 2/3 servers up; one more failure loses "
     "quorum; server 10.77.0.2 is down: start it",
     "unplugged-same-network": "degraded: server 10.77.0.1 is leader (term 2); 2/3 servers up; one more failure loses "
-    "quorum; server 10.77.0.2 is unreachable: check its host, its address and its link",
+    "quorum; server 10.77.0.2 is unreachable: check its host, link, address and firewall",
     "other-history": "degraded: server 1 is leader (term 2); 2/3 servers up; one more failure loses quorum; server 2 "
     "is hung after it rejected entries: check its log",
     "firewall-reject": "degraded: server 10.77.0.1 is leader (term 2); 2/3 servers up; one more failure loses quorum; "
@@ -60,7 +60,7 @@ LINES = {
     "server 1: stop the copy, "
     "probably the one on 10.77.0.4, and keep its data",
     "tls-unplugged": "degraded: server 10.77.0.1 is probably leader; 2/3 servers up; one more failure loses quorum; "
-    "server 10.77.0.2 is unreachable: check its host, its address and its link (estimated from encrypted traffic)",
+    "server 10.77.0.2 is unreachable: check its host, link, address and firewall (estimated from encrypted traffic)",
     "snapshot-loop": "degraded: server 1 is leader (term 2); 3/3 voters up, 1 lagging; one more failure loses quorum; "
     "server 2 is not up to date: check its disk, its log and the bandwidth to it",
     # No leader
