@@ -41,8 +41,9 @@ class Saturation:
         self.finished: BulkTransfer | None = None
         """The latest earlier run that was a bulk transfer."""
 
-    def segment(self, size: int, place: Place, ends_message: bool) -> None:
-        """Record a segment with new data."""
+    def segment(self, size: int, place: Place, ends_message: bool, begins_message: bool | None = None) -> None:
+        """Record a segment with new data. `begins_message` corrects a guess about the end of the previous segment."""
+        self._is_drained = self._is_drained if begins_message is None else begins_message
         pause_ns = place.time_ns - self.last_ns
         self._idle_ns += pause_ns * self._is_drained
         if self._is_drained and (pause_ns >= _IDLE_NS or 3 * self._idle_ns > place.time_ns - self.first.time_ns):

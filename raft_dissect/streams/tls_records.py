@@ -27,6 +27,8 @@ _MAX_LENGTH = (1 << 14) + 2048
 _DATA_HEADER = re.compile(rb"\x17\x03\x03[\x00-\x40].", re.DOTALL)
 _LARGE = 1000
 """A segment with fewer bytes than this is assumed to end at a record boundary."""
+_MIN_UNFRAMED = 512
+"""The size of a shorter piece of a record could be mistaken for that of a response, a vote or an alert."""
 _TURN_NS = 20_000_000
 """A record that starts a segment after this pause is a new message, not part of a bulk transfer."""
 _new_tuple = tuple.__new__
@@ -60,6 +62,7 @@ class RecordFollower:
         "_connection",
         "_header",
         "_is_turn",
+        "_is_unframed",
         "_kind",
         "_last_ns",
         "_next",
@@ -82,6 +85,8 @@ class RecordFollower:
         """The start of a header that continues in the next segment."""
         self._kind, self._size, self._is_turn = _NO_RECORD, 0, False
         """The current record's content type and size, and whether it followed a pause."""
+        self._is_unframed = False
+        """Whether the snaplen hid a header in the last segment, so that its end may or may not be that of a record."""
         self._remaining = 0
         self._body = b""
         """The captured part of the current record, if it is an unencrypted handshake record."""
@@ -110,7 +115,7 @@ class RecordFollower:
             self._connection.observations.heartbeats.only_heartbeats = False
         is_turn = time_ns - self._last_ns >= _TURN_NS
         self._next, self._last_ns = position + length, time_ns
-        completed = start
+        completed, was_unframed, self._is_unframed = start, self._is_unframed, False
         while at < end:
             if not self._remaining:
                 at = self._begin(data, at, stop, end, is_turn and at == start)
@@ -123,16 +128,17 @@ class RecordFollower:
                 self._complete(_new_tuple(Place, (time_ns, frame, file)))
                 completed = at
         if self._by_client and (length >= _LARGE or self._connection.saturation is not None):
-            # In a truncated packet a boundary may have been missed, which must not look like a backlog.
-            ends_record = completed == end or length < _LARGE or stop < end
-            self._note_usage(length, _new_tuple(Place, (time_ns, frame, file)), ends_record)
+            has_header = (was_unframed or self._is_unframed) and starts_record(data[start : min(start + _HEADER, stop)])
+            ends_record = length < _LARGE or (has_header if self._is_unframed else completed == end)
+            place = _new_tuple(Place, (time_ns, frame, file))
+            self._note_usage(length, place, ends_record, has_header if was_unframed else None)
         return is_expected
 
-    def _note_usage(self, length: int, place: Place, ends_record: bool) -> None:
+    def _note_usage(self, length: int, place: Place, ends_record: bool, begins_record: bool | None) -> None:
         connection = self._connection
         if connection.saturation is None:
             connection.saturation = Saturation(place)
-        connection.saturation.segment(length, place, ends_record)
+        connection.saturation.segment(length, place, ends_record, begins_record)
 
     def _complete(self, place: Place) -> None:
         connection, kind, body = self._connection, self._kind, self._body
@@ -157,6 +163,15 @@ class RecordFollower:
         else:
             self._remaining, self._kind, self.chained = 0, _NO_RECORD, 0
 
+    def _unframed(self, at: int, stop: int, end: int) -> int:
+        """Take the rest of a truncated segment for one record, so that its bytes count. Return where it begins."""
+        self._is_unframed = stop < end
+        if stop == end or end - at < _MIN_UNFRAMED or self._connection.handshake is not None:
+            return end
+        self._kind, self._is_turn = _APPLICATION_DATA, False
+        self._remaining = self._size = end - at - _HEADER
+        return at + _HEADER
+
     def _begin(self, data: bytes, at: int, stop: int, end: int, is_turn: bool) -> int:
         """Read a header, which may span segments. Return the offset after it, or the next offset to try if invalid."""
         needed = _HEADER - len(self._header)
@@ -165,7 +180,7 @@ class RecordFollower:
         self._header = header if len(header) < _HEADER and stop == end else b""
         if not starts_record(header):
             self.chained = 0
-            return next_record(data, at + 1, stop) or end
+            return next_record(data, at + 1, stop) or self._unframed(at, stop, end)
         self.chained += 1
         self._kind, self._is_turn = header[0], is_turn
         self._remaining = self._size = header[3] << 8 | header[4]

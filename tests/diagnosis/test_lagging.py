@@ -7,7 +7,7 @@ from raft_dissect.cluster.facts import Backlog
 from raft_dissect.diagnosis.lagging import lagging_followers
 from raft_dissect.observed.saturation import Saturation
 from raft_dissect.values import Place
-from tests.support.build.capture_files import pcap
+from tests.support.build.capture_files import pcap, read
 from tests.support.build.empty_facts import NOTHING
 from tests.support.build.scripts import Script
 from tests.support.build.tls_captures import sealed
@@ -204,6 +204,25 @@ def test_the_lagging_member_of_a_real_cluster_is_the_only_finding(name):
     assert "lagging_follower" in {part.kind for part in (finding, *finding.effects)}
     assert health(REPORTED / name).state == "degraded"
     assert not health(REPORTED / name).clusters[0].members.may_fail
+
+
+def test_inside_tls_a_short_snaplen_does_not_hide_a_lagging_member():
+    """The link to 10.77.0.2 is throttled. The snaplen cuts off most record headers, but the packets' lengths remain."""
+    (cluster,) = health(TEST_DATA / "services/slow-link.snaplen96.pcap.xz").clusters
+    assert (cluster.state, cluster.members.behind) == ("degraded", ("10.77.0.2",))
+
+
+def test_a_follower_that_gets_more_than_a_throttled_one_is_not_behind():
+    packets = read(TEST_DATA / "services/slow-link.snaplen96.pcap.xz")[:2300]
+    assert "10.77.0.3" not in [backlog.follower for backlog in analyze(packets).estimated[0].backlogs]
+
+
+def test_inside_tls_a_snaplen_of_one_frame_does_not_hide_a_lagging_member():
+    """Segmentation offload shows the capture longer packets than the wire has."""
+    packets = [
+        packet._replace(data=packet.data[:1514]) for packet in read(REPORTED / "join-never-promoted.wire.pcap.xz")
+    ]
+    assert [backlog.follower for backlog in analyze(packets).estimated[0].backlogs] == ["10.66.0.13"]
 
 
 @pytest.mark.parametrize(("writes", "is_certain"), [(None, False), (100, False), (200, True)])

@@ -93,14 +93,17 @@ def _past_surpluses(link: EncryptedLink, other: EncryptedLink, end_ns: int) -> I
 
 def _kept_up(link: EncryptedLink, first: Place, last: Place) -> bool:
     """Whether a follower responded throughout a period, and its link was not the limit of what it received."""
-    if link.reverse is None:
-        return False
-    runs = [held.saturation for held in link.latest if held.saturation]
-    bulk = [(run.first, run.last_ns) for run in (*runs, *(run.finished for run in runs)) if run]
-    if any(since <= last and until_ns >= max(first.time_ns, since.time_ns + LASTING_NS) for since, until_ns in bulk):
+    if link.reverse is None or _was_limited(link, first.time_ns, last.time_ns):
         return False
     responses = LifeSigns([link.reverse.responses.timeline().joined(_STEP * SECOND_NS)], last.time_ns + _STALL_NS)
     return responses.first_gap(first.time_ns + _STEP * SECOND_NS, last.time_ns - _STEP * SECOND_NS) is None
+
+
+def _was_limited(link: EncryptedLink, first_ns: int, last_ns: int) -> bool:
+    """Whether a link had a backlog for an interval of a period, so that its follower got less than was due."""
+    runs = [held.saturation for held in link.latest if held.saturation]
+    bulk = ((run.first.time_ns, run.last_ns) for run in (*runs, *(run.finished for run in runs)) if run)
+    return any(since <= last_ns and until >= max(first_ns, since + _STEP * SECOND_NS) for since, until in bulk)
 
 
 def transfers(traffic: EncryptedTraffic, observations: Observations, end_ns: int) -> Iterator[tuple[int, Backlog]]:
@@ -149,9 +152,10 @@ def _surplus(link: EncryptedLink, others: Sequence[EncryptedLink], end_ns: int) 
         pairs = zip(link.throughput.back_from(end_ns, _STEP), other.throughput.back_from(end_ns, _STEP), strict=True)
         steps = [own for own, _ in takewhile(_exceeds, pairs)]
         if len(steps) >= _MIN_STEPS and not _has_caught_up(link, other, end_ns):
-            assert steps[-1].first is not None
-            size = sum(usage.bytes for usage in steps)
-            return Backlog(link.receiver.host, link.sender, "surplus", steps[-1].first, bytes=size)
+            first = steps[-1].first
+            assert first is not None
+            if not _was_limited(other, first.time_ns, end_ns):
+                return Backlog(link.receiver.host, link.sender, "surplus", first, bytes=sum(s.bytes for s in steps))
     return None
 
 
