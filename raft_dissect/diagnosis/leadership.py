@@ -108,7 +108,8 @@ def election_storms(facts: ClusterFacts) -> Iterator[Finding]:
     if not shows_leaders(facts):
         return
     for series in failed_rounds(facts):
-        storm = [election for election in series if not election.pre_vote]
+        # A candidate repeats a term only in pre-votes, whose flag a snaplen may have cut off.
+        storm = [*{(found.candidate, found.term): found for found in series if not found.pre_vote}.values()]
         if len(storm) < STORM_ROUNDS:
             continue
         terms = [election.term for election in storm]

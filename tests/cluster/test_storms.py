@@ -36,5 +36,13 @@ def test_audit_reports_three_rounds_and_the_report_eight(
     assert reported(failing(rounds, heartbeat_ms=heartbeat_ms, retry_ms=retry_ms)) == expected
 
 
+def test_rounds_in_one_term_are_no_storm() -> None:
+    """Each election raises the term (Raft paper, section 5.2), so these are pre-votes whose flag was not captured."""
+    script = failing(0, heartbeat_ms=500, retry_ms=0)
+    for _ in range(8):
+        script.wait(5500).request_vote(2, 1, 2).vote(1, 2, 2, 0).request_vote(2, 3, 2).vote(3, 2, 2, 0)
+    assert reported(script) == (False, False)
+
+
 def test_rounds_that_are_far_apart_are_no_storm() -> None:
     assert reported(failing(8, heartbeat_ms=100, retry_ms=20_000)) == (False, False)
