@@ -58,6 +58,7 @@ _DOUBTS = {
     "silent": "{server} sent no response for {}",
     "unheard": "several voters sent no response for up to {}",
     "behind": "{server} has been lagging for at least {}",
+    "uneven": "the last {} of its traffic suggest that a follower is lagging",
 }
 """Maps each kind of `WriteDoubt` to its description."""
 _CHECKS = {
@@ -68,6 +69,7 @@ _CHECKS = {
     "seemingly_failing": "check the application's log; only the leader can read the errors",
     "waited": "find it with `sql`, in a capture from `health --write`",
     "busy": "capture for longer",
+    "uneven": "capture for longer",
     "snapshots": "check the size of the database and the throughput of that disk; capture for longer",
     "distant": "check the network between the members, and their logs for timeouts",
     "stalling": "check the voters' I/O and CPU load, and the size and frequency of their snapshots",

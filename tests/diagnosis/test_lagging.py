@@ -150,6 +150,11 @@ def test_inside_tls_the_sizes_show_a_follower_that_stores_nothing(tmp_path, sent
     assert health(file).state == ("degraded" if evidence else "healthy")
 
 
+@pytest.mark.parametrize(("entries", "state"), [(5, "unknown"), (1, "healthy")])
+def test_inside_tls_a_capture_that_is_too_short_to_prove_a_lag_is_not_healthy(tmp_path, entries, state):
+    assert health(written(tmp_path / "c.pcap", resending(lambda _: entries, steps=10))).state == state
+
+
 @pytest.mark.parametrize(
     "sent_to_3",
     [

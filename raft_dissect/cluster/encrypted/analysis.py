@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.encrypted.backlogs import backlogs, finished
+from raft_dissect.cluster.encrypted.backlogs import backlogs, finished, uneven_seconds
 from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Leadership, LeaderUnknown, ServerFact, Silence
 from raft_dissect.cluster.leadership.timeouts import DQLITE, from_heartbeat
 from raft_dissect.cluster.network.evidence import Evidence, RaftLink, topology
@@ -115,7 +115,7 @@ class EncryptedAnalysis:
             estimated=True,
             confirmed=self.is_confirmed,
         )
-        facts = with_estimated_writes(facts, evidence, self._links)
+        facts = with_estimated_writes(facts, evidence, self._links, self._uneven_seconds(facts, evidence))
         return concluded(facts, evidence, gaps, self.inspected, since_ns)
 
     def _unreached(self, tried: Callable[[str, int | None], ServerName | None]) -> tuple[Unreached, ...]:
@@ -192,14 +192,22 @@ class EncryptedAnalysis:
             (link.responses.timeline().joined(self._timing.pause_ns) for link in links), evidence.end.time_ns
         )
 
+    def _responding(self, leader: ServerName, evidence: Evidence) -> list[EncryptedLink]:
+        """Return the links to the followers that still respond to a leader."""
+        recently_ns = evidence.end.time_ns - self._timing.following_ns
+        links = (link for link in self._links if link.sender == leader)
+        return [link for link in links if self._responses(link.receiver.host, evidence).first_from(recently_ns)]
+
+    def _uneven_seconds(self, facts: ClusterFacts, evidence: Evidence) -> int:
+        if facts.current_leader is None or facts.backlogs:
+            return 0
+        return uneven_seconds(self._responding(facts.current_leader.leader, evidence), evidence.end.time_ns)
+
     def _backlogs(self, leaderships: Sequence[Leadership], evidence: Evidence) -> Iterator[Backlog]:
         end_ns = evidence.end.time_ns
         for leader in (found.leader for found in leaderships if found.ended_by == "capture_end"):
             links = [link for link in self._links if link.sender == leader]
-            recently_ns = end_ns - self._timing.following_ns
-            responding = [
-                link for link in links if self._responses(link.receiver.host, evidence).first_from(recently_ns)
-            ]
+            responding = self._responding(leader, evidence)
             saturated = [transfer for transfer in self._transfers if transfer.leader == leader]
             for backlog in backlogs(links, responding, saturated, end_ns):
                 is_counted = evidence.writes.last_until(backlog.place.time_ns - thresholds.TOGETHER_NS) is None

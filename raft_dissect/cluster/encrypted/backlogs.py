@@ -7,7 +7,7 @@ snapshot after another.
 
 from __future__ import annotations
 
-from itertools import dropwhile, groupby, islice, pairwise, takewhile
+from itertools import dropwhile, groupby, islice, pairwise, permutations, takewhile
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import Backlog
@@ -66,6 +66,14 @@ def backlogs(
             found[backlog.follower] = backlog
     for backlog in found.values():
         yield _compared(backlog, [link for link in usual if link.receiver.host not in found], end_ns)
+
+
+def uneven_seconds(links: Sequence[EncryptedLink], end_ns: int) -> int:
+    """Return for how long a leader's links have shown a backlog that may yet be proven; 0 if they show none."""
+    if any(_was_limited(link, end_ns - SECOND_NS, end_ns) for link in links):
+        return _STEP
+    pairs = (pair for pair in permutations(links, 2) if not _has_caught_up(*pair, end_ns))
+    return _STEP * max((len(_latest_surplus(*pair, end_ns)) for pair in pairs), default=0)
 
 
 def finished(link: EncryptedLink, links: Sequence[EncryptedLink], end_ns: int) -> Iterator[BulkTransfer]:
@@ -149,14 +157,18 @@ def _is_client(host: str, port: int, observations: Observations) -> bool:
 def _surplus(link: EncryptedLink, others: Sequence[EncryptedLink], end_ns: int) -> Backlog | None:
     """Return a backlog if the follower receives much more data than another one for several intervals in a row."""
     for other in others:
-        pairs = zip(link.throughput.back_from(end_ns, _STEP), other.throughput.back_from(end_ns, _STEP), strict=True)
-        steps = [own for own, _ in takewhile(_exceeds, pairs)]
+        steps = _latest_surplus(link, other, end_ns)
         if len(steps) >= _MIN_STEPS and not _has_caught_up(link, other, end_ns):
             first = steps[-1].first
             assert first is not None
             if not _was_limited(other, first.time_ns, end_ns):
                 return Backlog(link.receiver.host, link.sender, "surplus", first, bytes=sum(s.bytes for s in steps))
     return None
+
+
+def _latest_surplus(link: EncryptedLink, other: EncryptedLink, end_ns: int) -> list[Usage]:
+    pairs = zip(link.throughput.back_from(end_ns, _STEP), other.throughput.back_from(end_ns, _STEP), strict=True)
+    return [own for own, _ in takewhile(_exceeds, pairs)]
 
 
 def _has_caught_up(link: EncryptedLink, other: EncryptedLink, end_ns: int) -> bool:

@@ -266,6 +266,7 @@ class WriteDoubt(NamedTuple):
         "snapshots",
         "silent",
         "unheard",
+        "uneven",
     ]
     seconds: float
     """How long a write took, how long it has been waiting, or how long writes have been failing.
@@ -283,7 +284,8 @@ class WriteDoubt(NamedTuple):
     With `busy`, a sole voter with a high CPU usage has been watched for only this long. With `waited`, a single
     recent statement has waited for this long. With `seemingly_failing`, the responses to an inspected host's encrypted
     statements have had the size of a common failure for this long. With `snapshots`, `server` frequently takes this
-    long to write a snapshot, and writes are not known to continue meanwhile.
+    long to write a snapshot, and writes are not known to continue meanwhile. With `uneven`, an encrypted link has been
+    saturated, or has carried much more data than another, for at least this long.
     """
     server: ServerName | None = None
     """The server that the doubt is about, unless that is the leader."""

@@ -95,8 +95,13 @@ def _waited(pair: ReplicationFact, facts: ClusterFacts) -> float | None:
     return waited_ns / 1e9 if waited_ns >= facts.timing.following_ns else None
 
 
-def with_estimated_writes(facts: ClusterFacts, evidence: Evidence, links: Iterable[EncryptedLink]) -> ClusterFacts:
-    """Return the facts of an encrypted cluster with `slow_stores` and `write_doubt`."""
+def with_estimated_writes(
+    facts: ClusterFacts, evidence: Evidence, links: Iterable[EncryptedLink], uneven_seconds: float
+) -> ClusterFacts:
+    """Return the facts of an encrypted cluster with `slow_stores` and `write_doubt`.
+
+    `uneven_seconds` is how long the traffic has suggested a backlog that is not proven yet.
+    """
     stores: list[SlowStores] = []
     for link in links:
         # A dropped response looks like a late one, because TLS records do not show which request they answer.
@@ -104,7 +109,8 @@ def with_estimated_writes(facts: ClusterFacts, evidence: Evidence, links: Iterab
             pair = link.sender, link.receiver.host
             stores += _slow_stores(*pair, runs, _round_trip(*pair, facts, evidence))
     facts = facts._replace(slow_stores=tuple(stores))
-    return facts._replace(write_doubt=next(chain(_doubts(facts, evidence), _recent_drops(evidence)), None))
+    uneven = [WriteDoubt("uneven", uneven_seconds)] if uneven_seconds else []
+    return facts._replace(write_doubt=next(chain(_doubts(facts, evidence), uneven, _recent_drops(evidence)), None))
 
 
 def network_seconds(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> float:
