@@ -56,7 +56,10 @@ def diagnose_cluster(
     from raft_dissect.diagnosis.causes import nest_effects  # as above
     from raft_dissect.diagnosis.clients import client_waits
     from raft_dissect.diagnosis.kinds import DETECTORS, EVIDENCE_DETECTORS, may_be_artifact
+    from raft_dissect.diagnosis.knowledge import captured_one_way
 
+    if facts.estimated and facts.one_way:
+        return [*captured_one_way(facts)]
     found = [finding for find in DETECTORS for finding in find(facts)]
     if evidence is not None:
         found += [finding for find in EVIDENCE_DETECTORS for finding in find(facts, evidence)]

@@ -259,7 +259,7 @@ class ObservedConnection:
             return [] if self.is_brief else self._lifetime(self.served, of_client=False)
         if evidence_kind == "held":
             return self._lifetime(self.sent, of_client=True)
-        if evidence_kind in ("greeted", "stalled"):
+        if evidence_kind in ("greeted", "stalled") and self.observations.sees_responses:
             return [self.hello] if self.hello is not None and self._outcome_of_hello() == evidence_kind else []
         applies = evidence_kind == "accepted" or (evidence_kind == "brief" and self.is_brief)
         return [self.accepted] if applies and self.accepted is not None else []
@@ -468,6 +468,8 @@ class Observations:
         """
         self.sees_tls_hellos = False
         """Whether any connection began with a TLS or dqlite handshake."""
+        self.sees_responses = False
+        """Whether any packet came from a listening port. A filter such as `dst port 9000` hides them all."""
         self.sees_aborts = False
         """Whether a fatal TLS alert ended any handshake or connection."""
         self.first_ns = 0

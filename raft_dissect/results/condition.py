@@ -218,6 +218,9 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         remarks=remarks(facts, found, findings),
         table=member_states(facts, found),
     )
+    if facts.estimated and facts.one_way:
+        reason = "the capture has only packets towards the servers' ports"
+        return known._replace(state="unknown", reason=reason, next_step="capture both directions", remarks=())
     if found.state == "no_leader":
         gap = next((gap for gap in facts.leaderless if gap.ended_by == "capture_end"), None)
         since = facts.leader_unknown[-1].first if gap is None else None if gap.begins else gap.first

@@ -46,6 +46,7 @@ class Observer:
         if not self.observations.sees_tcp:
             self.observations.first_ns = self.observations.first_ns or place.time_ns
             self.observations.sees_tcp = not segment.has_synthesized_header or bool(flags & ACK and segment.length)
+        self.observations.sees_responses |= not by_client
         observed.is_synthesized = direction.stream.synthesized
         if (flags & ACK and not flags & SYN and not observed.is_synthesized) or not segment.has_synthesized_header:
             direction.host.activity.note(place.time_ns, place.frame, place.file)

@@ -10,6 +10,7 @@ import pytest
 
 from raft_dissect import analyze
 from raft_dissect.capture import open_capture
+from raft_dissect.results.condition import conditions
 from raft_dissect.values import Packet
 from tests.support.build.transformations import numbered
 from tests.support.paths import PCAPS, SITUATIONS
@@ -168,6 +169,13 @@ def test_a_capture_of_only_the_packets_to_servers_blames_no_firewall() -> None:
     assert "In between, server 1 could not connect to server 2" in broken.text
     assert "log of server 2" in broken.advice
     assert "firewall" not in broken.advice
+
+
+def test_inside_tls_a_capture_of_only_the_packets_to_servers_gives_no_verdict() -> None:
+    port = (9000).to_bytes(2, "big")
+    report = part_of("tls-joined-late", lambda data: data[36:38] == port)
+    assert [finding.kind for finding in report.findings] == ["one_way"]
+    assert [found.state for found in conditions(report)] == ["unknown"]
 
 
 def test_an_unplugged_server_is_gone_in_a_capture_of_only_the_packets_to_servers() -> None:

@@ -115,8 +115,17 @@ class EncryptedAnalysis:
             estimated=True,
             confirmed=self.is_confirmed,
         )
+        if self._is_one_way(leaderships, evidence):  # silence then proves nothing
+            unknown = tuple(map(_unknown, gaps))
+            facts = facts._replace(leaderless=(), leader_unknown=unknown, silences=(), unreached=(), unresolved=())
+            return facts._replace(one_way=True)
         facts = with_estimated_writes(facts, evidence, self._links, self._uneven_seconds(facts, evidence))
         return concluded(facts, evidence, gaps, self.inspected, since_ns)
+
+    def _is_one_way(self, leaderships: Sequence[Leadership], evidence: Evidence) -> bool:
+        """Whether a user's filter hides all packets from the servers' ports. Heartbeats and handshakes need them."""
+        is_hidden = evidence.sees_tcp and not self._observations.sees_responses and self.inspected is None
+        return is_hidden and (bool(leaderships) or evidence.sees_tls_hellos)
 
     def _unreached(self, tried: Callable[[str, int | None], ServerName | None]) -> tuple[Unreached, ...]:
         """Return the failed attempts. A rejection shows its receiver's firewall, whichever member behind NAT sent."""
