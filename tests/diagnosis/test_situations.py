@@ -12,6 +12,9 @@ from raft_dissect import analyze
 from raft_dissect.capture import open_capture
 from raft_dissect.results.condition import conditions
 from raft_dissect.values import Packet
+from tests.support.build.heartbeats import beat
+from tests.support.build.scripts import PORT, Script
+from tests.support.build.tls_captures import sealed
 from tests.support.build.transformations import numbered
 from tests.support.paths import PCAPS, SITUATIONS
 
@@ -172,10 +175,17 @@ def test_a_capture_of_only_the_packets_to_servers_blames_no_firewall() -> None:
 
 
 def test_inside_tls_a_capture_of_only_the_packets_to_servers_gives_no_verdict() -> None:
-    port = (9000).to_bytes(2, "big")
-    report = part_of("tls-joined-late", lambda data: data[36:38] == port)
+    port = (9443).to_bytes(2, "big")
+    report = part_of("tls-two-of-three-down", lambda data: data[36:38] == port)
     assert [finding.kind for finding in report.findings] == ["one_way"]
     assert [found.state for found in conditions(report)] == ["unknown"]
+
+
+def test_inside_tls_undisturbed_heartbeats_are_healthy_without_their_acks() -> None:
+    packets = sealed(beat(Script(), 0, 10_000, 2, 3).packets(), None)
+    port, begin_ns = PORT.to_bytes(2, "big"), packets[0].time_ns + 1_000_000_000
+    kept = [packet for packet in packets if packet.data[36:38] == port and packet.time_ns > begin_ns]
+    assert [found.state for found in conditions(analyze(numbered(kept)))] == ["healthy"]
 
 
 def test_an_unplugged_server_is_gone_in_a_capture_of_only_the_packets_to_servers() -> None:
