@@ -73,7 +73,6 @@ _AWAITED_NS = 30_000_000_000
 It also exceeds `RECENT_NS`, so that a poll has the elections of each silence that it judges again.
 """
 
-_NO_ANSWER = ("unanswered", "unacknowledged")
 """Failures that prove nothing if the capture holds only one direction of each connection."""
 _REJECTIONS = 128
 """Minimum number of recent rejections that a poll includes.
@@ -287,7 +286,6 @@ class Analysis:
         elections = self.elections.elections(end, self.paths, awaited_ns if concludes else since_ns)
         traffic = self.flows.traffic(counted=True) if counted else ()
         progresses = self.replication.progresses()
-        unproven = [failure for failure in unreached if failure.kind in _NO_ANSWER] if self.paths.are_one_way else []
         unread = [*self.unread.facts(end_ns)]
         facts = ClusterFacts(
             servers=self.servers.facts(since_ns),
@@ -305,9 +303,8 @@ class Analysis:
             truncations=truncations(progresses, since_ns),
             silences=self.replication.silences.facts(self.servers.identified),
             paths=paths,
-            unreached=tuple([failure for failure in unreached if failure not in unproven]) if unproven else unreached,
+            unreached=unreached,
             unresolved=self.reach.unresolved(tried),
-            one_way=bool(unproven),
             end=end,
             incompatible=incompatibilities(self.servers.all(), traffic) if counted else (),
             unseen_leaders=unseen,

@@ -56,14 +56,9 @@ def diagnose_cluster(
     from raft_dissect.diagnosis.causes import nest_effects  # as above
     from raft_dissect.diagnosis.clients import client_waits
     from raft_dissect.diagnosis.kinds import DETECTORS, EVIDENCE_DETECTORS, may_be_artifact
-    from raft_dissect.diagnosis.knowledge import captured_one_way
 
-    if facts.estimated and facts.one_way:
-        return [*captured_one_way(facts)]
     found = [finding for find in DETECTORS for finding in find(facts)]
-    if evidence is not None:
+    if evidence is not None and not facts.one_way:
         found += [finding for find in EVIDENCE_DETECTORS for finding in find(facts, evidence)]
     found += client_waits(facts, waited)
-    if evidence is not None and evidence.has_drops:
-        found = [finding for finding in found if not may_be_artifact(finding, evidence)]
-    return nest_effects(found)
+    return nest_effects([finding for finding in found if not may_be_artifact(finding, facts, evidence)])

@@ -737,10 +737,12 @@ DETECTORS = tuple(dict.fromkeys(kind.detector for kind in KINDS.values() if kind
 EVIDENCE_DETECTORS = tuple(kind.evidence_detector for kind in KINDS.values() if kind.evidence_detector is not None)
 
 
-def may_be_artifact(finding: Finding, evidence: Evidence) -> bool:
-    """Whether a finding is inferred from missing packets, and the capture was dropping packets at the time."""
+def may_be_artifact(finding: Finding, facts: ClusterFacts, evidence: Evidence | None) -> bool:
+    """Whether a finding is inferred from missing packets, which the capture may have dropped or filtered out."""
     if not KINDS[finding.kind].from_silence:
         return False
+    if evidence is None or not evidence.has_drops or facts.one_way:
+        return facts.one_way
     places = (*finding.evidence, *filter(None, [finding.ended]))
     first_ns = min(places).time_ns if places else 0
     last_ns = max(places, default=evidence.end).time_ns

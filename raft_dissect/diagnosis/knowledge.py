@@ -74,13 +74,13 @@ def one_sided(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def captured_one_way(facts: ClusterFacts) -> Iterator[Finding]:
-    """Report a capture that has repeated connection attempts, but no packets in the reverse direction."""
+    """Report a capture that lacks one direction of every connection."""
     if facts.one_way:
         yield Finding.of(
             "note",
             "one_way",
             Description(
-                "the capture has only packets towards the servers' ports, so it cannot show why connections failed"
+                "the capture has only one direction of each connection, so it cannot show whether servers respond"
             ),
             Advice("capture both directions, with a filter such as `port 9000` instead of `dst port 9000`"),
             (),

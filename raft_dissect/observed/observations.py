@@ -137,6 +137,7 @@ class ObservedConnection:
         "answered",
         "client",
         "end",
+        "first",
         "found",
         "handshake",
         "hello",
@@ -164,6 +165,8 @@ class ObservedConnection:
         self.accepted: Place | None = None
         self.found: Place | None = None
         """The first captured packet of a connection that was opened before the capture started."""
+        self.first = sent
+        """The direction of the first captured packet."""
         self.is_acknowledged = False
         """Whether the server's host responded to a packet from the client. Keep-alives from the server do not count."""
         self._client_ns = 0
@@ -259,7 +262,7 @@ class ObservedConnection:
             return [] if self.is_brief else self._lifetime(self.served, of_client=False)
         if evidence_kind == "held":
             return self._lifetime(self.sent, of_client=True)
-        if evidence_kind in ("greeted", "stalled") and self.observations.sees_responses:
+        if evidence_kind in ("greeted", "stalled"):
             return [self.hello] if self.hello is not None and self._outcome_of_hello() == evidence_kind else []
         applies = evidence_kind == "accepted" or (evidence_kind == "brief" and self.is_brief)
         return [self.accepted] if applies and self.accepted is not None else []
@@ -468,8 +471,8 @@ class Observations:
         """
         self.sees_tls_hellos = False
         """Whether any connection began with a TLS or dqlite handshake."""
-        self.sees_responses = False
-        """Whether any packet came from a listening port. A filter such as `dst port 9000` hides them all."""
+        self.sees_both_ends = False
+        """Whether any connection has packets in both directions, or is known from system calls."""
         self.sees_aborts = False
         """Whether a fatal TLS alert ended any handshake or connection."""
         self.first_ns = 0

@@ -164,7 +164,7 @@ FACTS: dict[str, Fact] = {
         "LeaderUnknown",
         "periods in which the capture may have missed a leader. `cause`: it has messages from `one_sender`, has "
         "responses to an `unseen_leader`, was `begun_midway`, or was taken at `one_place`; a `voter_has_leader`; "
-        "messages were `unreadable`, or packets `dropped`",
+        "messages were `unreadable`, packets `dropped`, or connections `one_way`",
         _BEGIN,
         _END,
         _both("seconds", "cause"),

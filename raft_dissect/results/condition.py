@@ -58,6 +58,7 @@ _LEADER_UNKNOWN: dict[LeaderUnknownCause, tuple[str, str]] = {
     "one_place": ("no leader is visible from this server, but the others may have one", "capture on another server"),
     "voter_has_leader": ("a voter reports a leader, whose heartbeats are not in the capture", "capture at that voter"),
     "dropped": ("the capture dropped packets", "give it more CPU time, or use `live` with a larger --ring-size"),
+    "one_way": ("the capture has only one direction of each connection", "capture both directions"),
     "unreadable": ("the last leader's messages could not be read", "capture without gaps"),
 }
 """Maps each cause of an unknown leader to a description, and to advice on capturing the leader's traffic."""
@@ -218,9 +219,9 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         remarks=remarks(facts, found, findings),
         table=member_states(facts, found),
     )
-    if facts.estimated and facts.one_way:
-        reason = "the capture has only packets towards the servers' ports"
-        return known._replace(state="unknown", reason=reason, next_step="capture both directions", remarks=())
+    if facts.one_way:
+        reason, advice = _LEADER_UNKNOWN["one_way"]
+        return known._replace(state="unknown", reason=reason, next_step=advice, remarks=())
     if found.state == "no_leader":
         gap = next((gap for gap in facts.leaderless if gap.ended_by == "capture_end"), None)
         since = facts.leader_unknown[-1].first if gap is None else None if gap.begins else gap.first

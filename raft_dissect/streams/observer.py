@@ -43,10 +43,11 @@ class Observer:
         flags = segment.flags
         observed = direction.stream.observed or self._open(direction, flags, place)
         by_client = direction.activity is observed.sent
+        if not self.observations.sees_both_ends:
+            self.observations.sees_both_ends = direction.stream.synthesized or direction.activity is not observed.first
         if not self.observations.sees_tcp:
             self.observations.first_ns = self.observations.first_ns or place.time_ns
             self.observations.sees_tcp = not segment.has_synthesized_header or bool(flags & ACK and segment.length)
-        self.observations.sees_responses |= not by_client
         observed.is_synthesized = direction.stream.synthesized
         if (flags & ACK and not flags & SYN and not observed.is_synthesized) or not segment.has_synthesized_header:
             direction.host.activity.note(place.time_ns, place.frame, place.file)
@@ -161,7 +162,7 @@ class Observer:
         client = direction if is_client else direction.peer
         ends = client.stream.source, client.stream.destination
         observed = ObservedConnection(self.observations, *ends, client.activity, client.peer.activity)
-        observed.found = None if flags & SYN else place
+        observed.found, observed.first = None if flags & SYN else place, direction.activity
         for either in (direction, direction.peer):
             either.stream.observed = observed
             self.observations.hosts[either.stream.source.host] = either.host.activity

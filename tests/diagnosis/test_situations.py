@@ -188,11 +188,13 @@ def test_inside_tls_undisturbed_heartbeats_are_healthy_without_their_acks() -> N
     assert [found.state for found in conditions(analyze(numbered(kept)))] == ["healthy"]
 
 
-def test_an_unplugged_server_is_gone_in_a_capture_of_only_the_packets_to_servers() -> None:
-    """Such a capture has no ACKs from any server, so their absence is not evidence."""
-    port = (9000).to_bytes(2, "big")
-    finding = part_of("unplugged-same-network", lambda data: data[36:38] == port).findings[0]
-    assert (finding.kind, finding.servers[0]) == ("server_gone", "10.77.0.2")
+@pytest.mark.parametrize("name", ["tls-unplugged", "crash-loop"])
+@pytest.mark.parametrize("field", [slice(26, 30), slice(30, 34)], ids=["src host", "dst host"])
+def test_a_capture_of_only_the_packets_from_or_to_one_host_gives_no_verdict(name: str, field: slice) -> None:
+    report = part_of(name, lambda data: data[field] == IPv4Address("10.77.0.1").packed)
+    assert "one_way" in [finding.kind for finding in report.findings]
+    assert not report.all_clusters[0].absences
+    assert [(found.state, found.next_step) for found in conditions(report)] == [("unknown", "capture both directions")]
 
 
 @pytest.mark.parametrize("name", ["healthy-restart", "healthy-slow-way", "commit-time-healthy"])

@@ -115,21 +115,8 @@ class EncryptedAnalysis:
             estimated=True,
             confirmed=self.is_confirmed,
         )
-        if self._is_one_way(facts, evidence):  # silence then proves nothing
-            unknown = tuple(map(_unknown, gaps))
-            facts = facts._replace(leaderless=(), leader_unknown=unknown, silences=(), unreached=(), unresolved=())
-            return facts._replace(one_way=True)
         facts = with_estimated_writes(facts, evidence, self._links, self._uneven_seconds(facts, evidence))
         return concluded(facts, evidence, gaps, self.inspected, since_ns)
-
-    def _is_one_way(self, facts: ClusterFacts, evidence: Evidence) -> bool:
-        """Whether a user's filter hides all packets from the servers' ports, and something seems to be unanswered.
-
-        Heartbeats and handshakes prove that such packets exist. Undisturbed heartbeats can be judged without them.
-        """
-        is_hidden = evidence.sees_tcp and not self._observations.sees_responses and self.inspected is None
-        is_disturbed = facts.unreached or facts.silences or facts.leaderless or facts.leader_unknown
-        return is_hidden and bool(evidence.sees_tls_hellos or (facts.leaders and is_disturbed))
 
     def _unreached(self, tried: Callable[[str, int | None], ServerName | None]) -> tuple[Unreached, ...]:
         """Return the failed attempts. A rejection shows its receiver's firewall, whichever member behind NAT sent."""

@@ -39,7 +39,7 @@ LeaderEnd = Literal["new_leader", "step_down", "connection_lost", "capture_end",
 LeaderlessCause = Literal["start", "heartbeats_absent", "connection_lost", "transfer", "step_down", "unknown"]
 LeaderlessEnd = Literal["elected", "returned", "capture_end"]
 LeaderUnknownCause = Literal[
-    "one_sender", "unseen_leader", "begun_midway", "one_place", "voter_has_leader", "unreadable", "dropped"
+    "one_sender", "unseen_leader", "begun_midway", "one_place", "voter_has_leader", "unreadable", "dropped", "one_way"
 ]
 RejectionKind = Literal["append_entries", "request_vote", "pre_vote", "install_snapshot"]
 
@@ -101,6 +101,7 @@ class LeaderUnknown(NamedTuple):
     - `voter_has_leader`: a voter refused its vote because it has a leader.
     - `unreadable`: the last leader's traffic could not be decoded for most of the period.
     - `dropped`: the capture dropped packets.
+    - `one_way`: the capture has only one direction of each connection.
     """
 
     @property

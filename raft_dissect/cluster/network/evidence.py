@@ -79,6 +79,7 @@ class Evidence:
         self.timing = timing
         self.is_bulk, self.finished_transfers = is_bulk, finished_transfers
         self.sees_tcp = observations.sees_tcp
+        self.sees_both_ends = observations.sees_both_ends
         self.sees_tls_hellos = observations.sees_tls_hellos
         self.sees_aborts = observations.sees_aborts
         self.since_ns = observations.since_ns

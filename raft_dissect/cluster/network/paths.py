@@ -150,10 +150,6 @@ class Paths:
         self._failures: dict[tuple[str, Endpoint], _Events] = {}
         self._tried: dict[Server, int] = {}
         self._zero_window_ns: dict[int, int] = {}  # stream number: start of its latest zero window
-        self._acknowledged = False
-        """Whether any finished connection had an acknowledged segment."""
-        self._unseen_answers = False
-        """Whether any connection was opened without its SYN-ACK being captured."""
         self.observations = Observations()
         """The observations of the whole capture; empty until the first stream."""
         self._topology: tuple[object, Topology] | None = None
@@ -175,7 +171,6 @@ class Paths:
         self._observe(stream, path)
         opening = stream.opening
         if opening is not None:
-            self._unseen_answers |= not opening.is_seen
             path.add(PathEvent("opened", 1, opening.asked, opening.answered, stream.number))
             failures = self._failures.get((stream.source.host, stream.destination))
             if failures is not None:
@@ -201,7 +196,6 @@ class Paths:
         """Record the end of a Raft stream."""
         self.stream(stream, place)
         self._path(self._ends(stream)).carried(stream)
-        self._acknowledged |= stream.round_trips is not None
         del self._streams[stream.number]
         self._zero_window_ns.pop(stream.number, None)
 
@@ -267,12 +261,6 @@ class Paths:
         for path in self._paths.values():
             del path.times[: bisect_left(path.times, before_ns)]
             path.connections.forget(before_ns)
-
-    @property
-    def are_one_way(self) -> bool:
-        """Whether the capture holds only the client-to-server direction of the connections."""
-        acknowledged = (stream.round_trips is not None for stream in self._streams.values())
-        return self._unseen_answers and not self._acknowledged and not any(acknowledged)
 
     @property
     def open_streams(self) -> Collection[int]:

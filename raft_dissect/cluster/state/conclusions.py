@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.facts import LeaderUnknown
 from raft_dissect.cluster.state.absences import absences
 from raft_dissect.cluster.state.addressing import rebindings, with_sought_members
 from raft_dissect.cluster.state.backlogs import backlogs, is_congested
@@ -13,7 +14,7 @@ from raft_dissect.cluster.state.host_views import host_views, without_refuted_re
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.links import link_faults, outages, responses_are_stuck, without_listen_overflows
 from raft_dissect.cluster.state.newcomers import newcomers
-from raft_dissect.cluster.state.observer import capture_point, observable_attempts
+from raft_dissect.cluster.state.observer import capture_point, is_one_way, observable_attempts
 from raft_dissect.cluster.state.rosters import with_inspected_roster, with_rosters
 
 if TYPE_CHECKING:
@@ -47,6 +48,8 @@ def concluded(
     evidence.vantage = capture_point(facts, evidence)
     facts = facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp)
     facts = facts._replace(confirmed=facts.confirmed or bool(facts.rosters), newcomers=(*newcomers(facts, evidence),))
+    if is_one_way(facts, evidence):
+        return _without_silence(facts, gaps)
     facts = observable_attempts(facts, evidence)
     failures = [lost for lost in facts.unreached if not _is_explained(lost, facts)]
     current = facts._replace(unreached=without_listen_overflows(failures, evidence))
@@ -57,6 +60,12 @@ def concluded(
     facts = facts._replace(silences=silences, link_faults=current.link_faults, absences=missing)
     facts = settled(facts._replace(backlogs=backlogs(facts, evidence)), gaps, evidence)
     return with_host_doubts(facts, evidence) if facts.hosts else facts
+
+
+def _without_silence(facts: ClusterFacts, gaps: Sequence[Leaderless]) -> ClusterFacts:
+    """Return the facts of a one-way capture, in which no missing response or heartbeat proves anything."""
+    unknown = tuple(LeaderUnknown(gap.first, gap.last, "one_way") for gap in gaps)
+    return facts._replace(one_way=True, leaderless=(), leader_unknown=unknown, silences=(), unreached=(), backlogs=())
 
 
 def _is_explained(failure: Unreached, facts: ClusterFacts) -> bool:

@@ -71,6 +71,21 @@ def _serving_alone(evidence: Evidence) -> ServerName | None:
     return accepted[0] if len(set(accepted)) == 1 < len(accepted) else None
 
 
+def is_one_way(facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether a filter such as `dst port 9000` or `src host A` hides one direction of every connection.
+
+    A TCP handshake that proceeds proves that the other direction exists, and so does data that keeps flowing. The
+    latter counts only in TLS, where messages do not show what is missing, and only if something seems to be wrong.
+    """
+    if evidence.sees_both_ends or facts.hosts:
+        return False
+    is_disturbed = facts.unreached or facts.silences or facts.leaderless or facts.leader_unknown
+    requests = (evidence.at_port(listener, "sent", client) for client, listener, _ in evidence.visits)
+    flows = (sent.sustained_from(0, evidence.timing.following_ns) for sent in requests)
+    has_handshake = any(route.timelines("accepted") for _, _, route in evidence.visits)
+    return has_handshake or bool(facts.estimated and is_disturbed and any(flows))
+
+
 def observable(first: Place, last: Place, evidence: Evidence, least_ns: int = 0) -> tuple[Place, Place] | None:
     """Trim a silent period so that it starts and ends with a long stretch in which the capture dropped no packets.
 

@@ -317,7 +317,7 @@ class _Server:
     def _response_would_show(self, sender: ServerName, *, is_unfiltered: bool = False) -> bool:
         """Whether a response to `sender` would be in the capture, which may hold only one direction."""
         evidence, end_ns = self._evidence, self._end.time_ns
-        if self._facts.one_way or any(map(self._shares_host, self._facts.servers)):
+        if any(map(self._shares_host, self._facts.servers)):
             return False
         if self._facts.server(sender) is None:
             return False  # the response goes to the sender's advertised address, which is unknown
