@@ -36,6 +36,7 @@ from tests.support.drive.parts import (
 )
 from tests.support.drive.reports import report_record
 from tests.support.drive.runs import InBlocks
+from tests.support.paths import TEST_DATA
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -265,3 +266,18 @@ def test_all_formats_report_an_unknown_leader() -> None:
         file = StringIO()
         write_table(report, Clock(), name, file)
         assert [row[column] for row in csv.DictReader(StringIO(file.getvalue()))] == [value]
+
+
+@pytest.mark.parametrize("name", ["leader-killed", "leader-hung"])
+def test_a_candidate_that_stops_requesting_votes_is_not_the_last_of_two_voters(name: str) -> None:
+    """Captured with `host A`, so that only two members are visible. The servers' logs show a new leader."""
+    (cluster,) = analyze(TEST_DATA / "reported" / f"{name}.one-peer.pcap.xz").all_clusters
+    assert not cluster.leaderless
+    assert len(cluster.still_missing) == 1
+
+
+def test_a_follower_at_a_new_address_is_no_second_witness_of_a_missing_leader() -> None:
+    """The snaplen cuts off the ids that tie its two addresses together. The other two servers keep their leader."""
+    (cluster,) = analyze(TEST_DATA / "reported" / "follower-moved.snaplen-96.pcap.xz").all_clusters
+    assert not cluster.leaderless
+    assert [move.new_host for move in cluster.rebindings if move.new_host] == ["10.77.0.103"]

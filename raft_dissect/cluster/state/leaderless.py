@@ -244,6 +244,7 @@ def _observers(facts: ClusterFacts) -> set[ServerName]:
         return {facts.vantage}
     configuration = facts.configuration
     seen = {server.name for server in facts.servers if server.first_seen is not None}
+    seen -= {move.successor for move in facts.rebindings if move.is_proven and move.server in seen - {move.successor}}
     if len(seen) == 1:  # the other end of the only link is silent
         seen = {server.name for server in facts.servers}
     return seen if len(seen) == 2 and (configuration is None or len(configuration.servers) > 2) else set()
@@ -351,4 +352,15 @@ def _lacks_voters(facts: ClusterFacts, members: Quorum, gap: Leaderless) -> bool
     # request to an unreachable voter shows only once the connection attempt has failed.
     until_ns = gap.last.time_ns - thresholds.BLOCKED_NS
     asking = {e.candidate for e in facts.elections if e.place >= gap.first and e.place.time_ns <= until_ns}
-    return members.shows_all or bool(asking - missing)
+    return members.shows_all or any(_keeps_trying(facts, name, gap) for name in asking - missing)
+
+
+def _keeps_trying(facts: ClusterFacts, name: ServerName, gap: Leaderless) -> bool:
+    """Whether a candidate still seeks votes at the end of a period. One that has stopped has found a leader elsewhere.
+
+    It redials a stopped voter every second. Other failures may be minutes apart, because of TCP's backoff.
+    """
+    since = Place(gap.last.time_ns - facts.timing.election_ns, 0)
+    failures = (lost for lost in facts.unreached if lost.sender == name and lost.times > 1)
+    is_failing = any((lost.last if lost.kind == "refused" else lost.ended or gap.last) >= since for lost in failures)
+    return is_failing or any(found.candidate == name and found.place >= since for found in facts.elections)
