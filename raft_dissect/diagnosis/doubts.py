@@ -132,7 +132,7 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     watched = dict.fromkeys((*members.voters, *tried, follower))
     unstable = [name for name in watched if name is not None and is_unstable(facts, name)]
     if not unstable:
-        return _uncounted(facts, members) or unaccounted_members(facts) or _recent_election(facts)
+        return _uncounted(facts, members) or unaccounted_members(facts) or _recent_election(facts) or _awaited(facts)
     return Step(
         f"{servers(unstable)} restarted or disconnected moments ago",
         f"check the log of {servers(unstable)}, unless a restart was planned; capture for longer",
@@ -260,6 +260,13 @@ def _recent_election(facts: ClusterFacts) -> Step | None:
         f"the election was only {duration(leadership.seconds)} ago",
         "check the previous leader's log, unless the change was planned; capture for longer",
     )
+
+
+def _awaited(facts: ClusterFacts) -> Step | None:
+    """Return the doubt about members that may be hung. Clients try each in turn, so even a hung spare stalls writes."""
+    judged = facts.still_missing | {name for view in facts.hosts for name, _ in view.probes}
+    names = sorted({name for view in facts.hosts for name in view.awaited} - judged, key=str)
+    return Step(f"a handshake with {servers(names)} gets no response", "capture for longer") if names else None
 
 
 def local_doubt(view: HostView) -> Step | None:
