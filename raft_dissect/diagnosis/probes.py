@@ -179,7 +179,7 @@ def _past_refusals(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
 
 def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
     """Describe a host that reaches too few members. It cannot tell whether their hosts or its own link have failed."""
-    peers = {name: probe.outcome for name, probe in view.probes if name != view.server}
+    peers = dict(sorted(((name, probe.outcome) for name, probe in view.probes if name != view.server), key=str))
     failed, voters = [name for name, outcome in peers.items() if outcome != "responded"], voters_of(facts)
     unreached = [name for name in failed if peers[name] in _UNREACHED]
     if view.server is None or view.facts.is_joining:  # a joining server knows only some addresses, and no roles
@@ -192,8 +192,10 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
         summary = f"{_origin(view)} gets no response from {servers(failed)}, and another host may have its address"
         advice = Advice(f"find the MAC addresses {listed(rival.macs)} with `ip link`")
         return _warning("probe_failed", [view.server], Description(summary), advice)
+    is_silent = len(unreached) == len(peers)
+    if found.state == "no_leader" and found.members.lacking and not is_silent:
+        return None  # its link works, and the absences name the voters
     if found.leader is None and len({*voters} - {*failed} | _respondents(facts, view)) < majority(len(voters)):
-        is_silent = len(unreached) == len(peers)
         otherwise = "only this member is cut off" if is_silent else "the network is partitioned"
         doubt = "" if found.state == "no_leader" else f" unless {otherwise}"
         fault = "gets no response from" if failed == unreached else "cannot connect to"
@@ -201,7 +203,7 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
         hosts = f"the host{'s' * (len(failed) > 1)} of {servers(failed)}"
         action = f"check {hosts}, then this member's link, routes and firewall"
         return _warning("probe_failed", [view.server], Description(summary), Advice(action))
-    if len(unreached) < len(peers) or (has_leader(facts, view) and len(peers) == 1):
+    if not is_silent or (has_leader(facts, view) and len(peers) == 1):
         return None
     summary = f"{_origin(view)} cannot connect to any other member"
     text = Description(summary, f"the probes of {servers(unreached)} failed")

@@ -46,3 +46,17 @@ def test_a_leader_that_hung_before_a_firewall_rejected_its_packets_is_not_called
     report = analyze(path("hung-leader-and-firewall"))
     assert "firewall" in [found.kind for found in report.root_causes]
     assert ("10.77.0.3", "cut_off") not in [absence[:2] for absence in report.all_clusters[0].absences]
+
+
+def test_a_follower_keeps_watching_while_its_handshake_with_another_member_gets_no_response():
+    """At member 5 of five, whose writes time out. Member 4 led, and is stopped with SIGSTOP."""
+    (found,) = conditions(analyze(path("hung-spare.at-follower")))
+    assert found.has_doubts
+    assert "a handshake with server 10.77.0.4 gets no response" in found.reason
+
+
+def test_the_last_voter_does_not_suspect_its_own_link_once_a_peer_refuses_connections():
+    """From `health --probe` at node3 of LXD. node1 is killed, and node2 drops its outgoing packets."""
+    line = run("health", path("down-and-unreachable")).out
+    assert "node1 is down, and server node2 is unreachable" in line
+    assert "this member's link" not in line
