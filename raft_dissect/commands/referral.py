@@ -108,7 +108,7 @@ def awaits_write(report: Report, conditions: tuple[Condition, ...]) -> bool:
     A follower waits only with LXD or Incus, which commit a write every 10 s even when they are idle.
     """
     return any(
-        _lacks_write(facts)
+        facts.lacks_write
         if found.state == "healthy"
         else found.state == "unknown" and _is_lxd_replica(facts) and not _has_stored(facts)
         for found, facts in zip(conditions, report.all_clusters, strict=False)
@@ -120,14 +120,10 @@ def with_write_hint(report: Report, conditions: tuple[Condition, ...]) -> tuple[
     """Return the conditions, and point out that `healthy` says nothing about the disks if nothing was written."""
     return tuple(
         condition._replace(remarks=(*condition.remarks, "no write was seen"))
-        if condition.state == "healthy" and facts is not None and facts.hosts and _lacks_write(facts)
+        if condition.state == "healthy" and facts is not None and facts.hosts and facts.lacks_write
         else condition
         for condition, facts in zip_longest(conditions, report.all_clusters)
     )
-
-
-def _lacks_write(facts: ClusterFacts) -> bool:
-    return not (facts.last_write or facts.estimated)
 
 
 def _is_lxd_replica(facts: ClusterFacts) -> bool:

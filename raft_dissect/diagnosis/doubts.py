@@ -19,6 +19,7 @@ from raft_dissect.diagnosis.words import seconds_between, server, servers
 from raft_dissect.observed.client_activity import LONG_NS
 from raft_dissect.util.references import joined
 from raft_dissect.util.units import counted, duration
+from raft_dissect.values import Place
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -262,8 +263,26 @@ def _recent_election(facts: ClusterFacts) -> Step | None:
     )
 
 
+def stalled_clients(facts: ClusterFacts) -> Step | None:
+    """Return the doubt about a check without a write while a non-voter is silent. Watching longer does not settle it.
+
+    go-dqlite 1.11 tries the members in turn to find the leader. It skips a stopped one, but waits for a silent one.
+    A sole voter is tried first.
+    """
+    silent = {absence.server for absence in facts.absences if absence.kind != "down" and absence.is_current}
+    silent |= {name for view in facts.hosts for name, probe in view.probes if probe.outcome == "timeout"}
+    is_role_change = facts.last_write in [Place(found.place.time_ns, 0) for found in facts.configurations[-1:]]
+    if not (silent and facts.hosts and len(voters_of(facts)) > 1 and (facts.lacks_write or is_role_change)):
+        return None
+    names = servers(sorted(silent, key=str))
+    return Step(
+        f"no recent client write was seen, and clients that seek the leader may be waiting for {names}",
+        f"if writes fail, repair {names} first",
+    )
+
+
 def _awaited(facts: ClusterFacts) -> Step | None:
-    """Return the doubt about members that may be hung. Clients try each in turn, so even a hung spare stalls writes."""
+    """Return the doubt about members that may be hung. Even a hung spare can stall the clients."""
     judged = facts.still_missing | {name for view in facts.hosts for name, _ in view.probes}
     names = sorted({name for view in facts.hosts for name in view.awaited} - judged, key=str)
     return Step(f"a handshake with {servers(names)} gets no response", "capture for longer") if names else None

@@ -16,7 +16,7 @@ from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
 from raft_dissect.cluster.thresholds import FAILING_NS, JUST_NOW_NS, WRITING_NS
-from raft_dissect.diagnosis.doubts import first_doubt, misdirected, unexplained_delay
+from raft_dissect.diagnosis.doubts import first_doubt, misdirected, stalled_clients, unexplained_delay
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import short_uptimes, stuck_connections, unusual_paths
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
@@ -369,10 +369,13 @@ def _unsure(
         return known._replace(state="unknown", reason=reason, next_step=capture_at(facts, found))
     if follower is not None and found.state == "unknown":
         reason = f"{'' if known.remarks else 'no fault found: '}{subject}; {_sight_of_others(facts.hosts[0], known)}"
-        if not (facts.estimated or facts.last_write or any(pair.entries for pair in facts.replication)):
+        if facts.lacks_write and not any(pair.entries for pair in facts.replication):
             reason += "; no write was seen"
         return known._replace(reason=reason, next_step=capture_at(facts, found))
-    return None
+    stalled = stalled_clients(facts)
+    return stalled and known._replace(
+        state="unknown", reason=f"{subject}, but {stalled.fault}", next_step=stalled.action
+    )
 
 
 def _unseen_followers(facts: ClusterFacts, found: Health, leader: ServerName, findings: Sequence[Finding]) -> Step:

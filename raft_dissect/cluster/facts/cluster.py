@@ -162,6 +162,11 @@ class ClusterFacts(NamedTuple):
         """The servers with an absence that has not ended."""
         return {absence.server for absence in self.absences if absence.ended is None}
 
+    @property
+    def lacks_write(self) -> bool:
+        """Whether no write was seen, although the traffic is readable."""
+        return not (self.last_write or self.estimated)
+
     def server(self, name: ServerName) -> ServerFact | None:
         """Return the server with this name; None if the cluster has none."""
         for server in self.servers:
