@@ -281,6 +281,15 @@ def stalled_clients(facts: ClusterFacts) -> Step | None:
     )
 
 
+def own_statements(view: HostView) -> str | None:
+    """Describe a follower's encrypted statements that are slow or seem to fail, while other clients may succeed."""
+    if waits := view.statement_waits:
+        longest = f"{'up to ' * (len(waits) > 1)}{duration(max(waits))}"
+        return f"{len(waits)} of its statements waited {longest} for a response"
+    count = len(view.seemingly_failing_ns)
+    return f"{count} of its statements seem to have failed, judging by their TLS records" if count > 1 else None
+
+
 def _awaited(facts: ClusterFacts) -> Step | None:
     """Return the doubt about members that may be hung. Even a hung spare can stall the clients."""
     judged = facts.still_missing | {name for view in facts.hosts for name, _ in view.probes}

@@ -16,7 +16,7 @@ from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
 from raft_dissect.cluster.thresholds import FAILING_NS, JUST_NOW_NS, WRITING_NS
-from raft_dissect.diagnosis.doubts import first_doubt, misdirected, stalled_clients, unexplained_delay
+from raft_dissect.diagnosis.doubts import first_doubt, misdirected, own_statements, stalled_clients, unexplained_delay
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import short_uptimes, stuck_connections, unusual_paths
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
@@ -363,10 +363,8 @@ def _unsure(
         return _with_recent_lag(facts, known, found.members)._replace(
             state="unknown", reason=f"{subject}, but {doubt.fault}", next_step=doubt.action, has_doubts=True
         )
-    if follower is not None and (waits := facts.hosts[0].statement_waits):
-        longest = f"{'up to ' * (len(waits) > 1)}{duration(max(waits))}"
-        reason = f"{subject}, but {len(waits)} of its statements waited {longest} for a response"
-        return known._replace(state="unknown", reason=reason, next_step=capture_at(facts, found))
+    if follower is not None and (trouble := own_statements(facts.hosts[0])):
+        return known._replace(state="unknown", reason=f"{subject}, but {trouble}", next_step=capture_at(facts, found))
     if follower is not None and found.state == "unknown":
         reason = f"{'' if known.remarks else 'no fault found: '}{subject}; {_sight_of_others(facts.hosts[0], known)}"
         if facts.lacks_write and not any(pair.entries for pair in facts.replication):

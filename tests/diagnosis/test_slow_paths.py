@@ -204,3 +204,10 @@ def test_a_follower_that_is_receiving_a_long_message_has_not_lost_contact():
     found = line("mid-transfer.follower")
     assert "server 10.77.0.2 follows the leader" in found
     assert "contact" not in found
+
+
+def test_a_follower_mentions_its_failing_statements_although_other_clients_commit():
+    """At member 4 of five. The leader's log writes take 0.7 s, and all of member 4's find the database locked."""
+    line = run("health", str(TEST_DATA / "services/locked-out.at-follower.pcapng.xz")).out
+    assert "3 of its statements seem to have failed" in line
+    assert "no fault found" not in line
