@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from raft_dissect import analyze
+from raft_dissect.results.condition import conditions
 from tests.support.build.absences import refused
 from tests.support.build.capture_files import pcap
 from tests.support.build.scripts import Script
@@ -11,6 +13,7 @@ from tests.support.build.tcp_fields import sent_at
 from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
 from tests.support.build.transformations import by_time
 from tests.support.drive.command import run
+from tests.support.paths import SITUATIONS
 
 VOTER, STANDBY, SPARE = 0, 1, 2
 
@@ -54,3 +57,9 @@ def test_a_list_is_out_of_date_if_its_spare_still_follows(capture, tmp_path, spa
     roles = {number: SPARE if number == spare else VOTER for number in range(1, 6)}
     members.write_text("".join(f"- Address: 10.0.0.{n}:9001\n  ID: {n}\n  Role: {role}\n" for n, role in roles.items()))
     assert json.loads(run("health", "--json", "--members", str(members), capture).out)["voters_known"] is is_used
+
+
+def test_a_cluster_without_a_leader_claims_no_fault_tolerance_although_all_voters_are_up():
+    """A round trip takes 330 ms, and the election timeout is 300 ms."""
+    (found,) = conditions(analyze(SITUATIONS / "far-apart.pcap"))
+    assert (found.state, found.members.up, found.members.may_fail) == ("no_leader", 3, None)

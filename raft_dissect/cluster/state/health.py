@@ -66,7 +66,7 @@ def health(facts: ClusterFacts, least: int = USUAL_VOTERS) -> Health:
     absent = {absence.server for absence in members.missing}
     recently = _active_since(facts, end)
     unseen = (name for name in members.voters if name not in absent and not _is_active(facts, name, recently))
-    members = members._replace(unseen=tuple(unseen), sees_leader=nobody)
+    members = members._replace(unseen=tuple(unseen), sees_leader=False)
     return Health("no_leader" if nobody else "unknown", None, members)
 
 

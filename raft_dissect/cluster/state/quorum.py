@@ -39,7 +39,7 @@ class Quorum(NamedTuple):
     behind: tuple[ServerName, ...] = ()
     """Running voters whose log lags behind the leader's."""
     sees_leader: bool = True
-    """False if the capture cannot show whether there is a leader, and therefore cannot show follower lag."""
+    """False if no leader is visible. The capture then cannot show follower lag, or that the voters can cooperate."""
 
     @property
     def needed(self) -> int:
