@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 
 _DESCRIPTION = """\
 Write a copy of a capture that is safe to share. Addresses and names get pseudonyms, and all content is removed.
-Times, lengths, ports, terms, indexes and server ids are kept, so the diagnosis stays the same."""
+Times, lengths, ports, terms, indexes and server ids are kept. The diagnosis stays the same, except where it
+needs removed data, such as a certificate."""
 _READ = ("raft", "dqlite_client", "empty")
 """The kinds of streams whose messages are preserved. For other streams, only the lengths are kept."""
 _ETHERNET = 1
