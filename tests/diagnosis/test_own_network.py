@@ -139,3 +139,10 @@ def test_a_response_that_is_lost_too_does_not_prove_a_firewall():
     found = line("missing-route-at-router")
     assert "server 10.77.0.3 cannot be reached from server 10.77.0.2" in found
     assert "open its port" not in found
+
+
+def test_a_voter_is_not_cut_off_because_its_first_failed_attempt_precedes_its_first_captured_response():
+    """At the leader of four, whose firewall drops only new connections. All writes succeed."""
+    found = line("new-connections-dropped.at-leader")
+    assert "3/3 voters up" in found
+    assert "server 10.77.0.3 is behind a firewall" in found

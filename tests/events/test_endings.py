@@ -51,7 +51,7 @@ def test_a_lost_leader_is_not_resolved_while_none_is_visible():
 
 
 def test_slow_timers_do_not_make_a_follower_healthy_that_acknowledges_nothing():
-    assert diagnosed(27155, "at2.wire.arrival9").health["state"] == "unknown"
+    assert diagnosed(27155, "at2.wire.arrival9").health["state"] == "degraded"
 
 
 def test_a_hung_leader_stays_hung_after_its_successor_has_resolved_the_outage():

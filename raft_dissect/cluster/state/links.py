@@ -397,7 +397,8 @@ def _has_other_losses(outage: Outage, others: Iterable[Outage], evidence: Eviden
 
 def _raft_flows(outage: Outage, evidence: Evidence) -> bool:
     """Whether Raft traffic was delivered throughout, so that only other connections failed."""
-    flows, first_ns = _proof_of_delivery(outage.sender, outage.receiver, evidence), outage.first.time_ns
+    flows = _proof_of_delivery(outage.sender, outage.receiver, evidence)
+    first_ns = max(outage.first.time_ns, evidence.first_ns + evidence.timing.pause_ns)  # when a message is first due
     until_ns = min(
         outage.last.time_ns + _SUSTAINED_NS, evidence.end.time_ns - max(_SUSTAINED_NS, evidence.timing.pause_ns)
     )
