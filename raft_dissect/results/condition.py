@@ -148,7 +148,7 @@ def condition(
 def _with_suspects(facts: ClusterFacts, found: Condition) -> Condition:
     """Add the load and the unusual routes of the inspected hosts, if there is trouble that they may explain."""
     is_troubled = found.state == "degraded" or found.leader is None or found.has_doubts or facts.still_missing
-    if not is_troubled or found.state == "healthy":
+    if not (is_troubled or any(view.is_starved for view in facts.hosts)) or found.state == "healthy":
         return found
     paths = [step.text for view in facts.hosts for step in unusual_paths(facts, view)]
     paths = [text for text in paths if text not in found.remarks]

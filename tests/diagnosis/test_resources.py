@@ -195,3 +195,16 @@ def test_a_follower_is_not_lagging_in_the_first_millisecond_of_a_term():
     found = line("starved-leader.replaced")
     assert "server 10.77.0.2 does not respond" in found
     assert "10.77.0.3" not in found
+
+
+@pytest.mark.parametrize("name", ["starved.campaigning", "starved.stand-by"])
+def test_a_starved_member_that_misses_heartbeats_names_its_cpu_and_no_blocked_link(name):
+    """At a member of four whose CPU quota is 0.2 %."""
+    found = line(name)
+    assert "waits for a CPU 100 % of the time" in found
+    assert "cut off" not in found
+
+
+def test_a_follower_that_leaves_its_own_handshakes_unanswered_is_in_doubt():
+    """At member 2, each of whose reads is delayed by 3 s."""
+    assert "a handshake with server 10.77.0.2 gets no response" in line("slow-reads")

@@ -84,7 +84,7 @@ class HostView(NamedTuple):
     unanswering: tuple[ServerName, ...] = ()
     """The peers that complete TLS handshakes, but leave the first request of each new dqlite client unanswered."""
     awaited: tuple[ServerName, ...] = ()
-    """The peers whose response to a handshake has just become overdue."""
+    """The members whose response to a handshake has just become overdue."""
     earlier: tuple[HostFacts, ...] = ()
     """The other inspections of the last few seconds, oldest first."""
     statement_waits: tuple[float, ...] = ()

@@ -87,7 +87,8 @@ def _unled(
         # TCP keeps sending only while data is acknowledged. The heartbeats then merely wait behind that data.
         delivered = heartbeats.sustained_from(first.time_ns, evidence.timing.following_ns)
         is_delivered = delivered is not None and (episode.ended is None or delivered < rounds[-1])
-        is_owed = is_at_leader or facts.configuration is not None
+        is_starved = any(view.server == name and view.is_starved for view in facts.hosts)  # it reads them late
+        is_owed = (is_at_leader or facts.configuration is not None) and not is_starved
         yield episode.observing("link unanswered") if evidence.sees_tcp and is_owed and not is_delivered else episode
 
 

@@ -41,7 +41,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
         attempts=attempts,
         transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name in _unanswering(evidence, inspected) if name != view.server),
-        awaited=tuple(name for name in _peers(view, facts.listed).values() if _owes_handshake(name, evidence)),
+        awaited=tuple(name for name, _ in facts.listed if _owes_handshake(name, evidence)),
         statement_waits=_statement_waits(view, facts, evidence, observations),
         seemingly_failing_ns=tuple(
             answered_ns
