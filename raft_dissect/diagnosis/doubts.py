@@ -9,7 +9,7 @@ from raft_dissect.cluster.state.hosts import is_sending, voters_of
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.reinstalled import resent_since
 from raft_dissect.cluster.state.writes import current_commit_stalls, current_slow_stores, is_queueing
-from raft_dissect.cluster.thresholds import STABLE_NS
+from raft_dissect.cluster.thresholds import HANDSHAKE_NS, STABLE_NS
 from raft_dissect.diagnosis.commits import awaits_leader
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import has_past_losses, raft_histories
@@ -271,6 +271,7 @@ def stalled_clients(facts: ClusterFacts) -> Step | None:
     """
     silent = {absence.server for absence in facts.absences if absence.kind != "down" and absence.is_current}
     silent |= {name for view in facts.hosts for name, probe in view.probes if probe.outcome == "timeout"}
+    silent |= {name for view in facts.hosts for name, _ in view.awaited}
     is_role_change = facts.last_write in [Place(found.place.time_ns, 0) for found in facts.configurations[-1:]]
     if not (silent and facts.hosts and len(voters_of(facts)) > 1 and (facts.lacks_write or is_role_change)):
         return None
@@ -293,7 +294,8 @@ def own_statements(view: HostView) -> str | None:
 def _awaited(facts: ClusterFacts) -> Step | None:
     """Return the doubt about members that may be hung. Even a hung spare can stall the clients."""
     judged = facts.still_missing | {name for view in facts.hosts for name, _ in view.probes}
-    names = sorted({name for view in facts.hosts for name in view.awaited} - judged, key=str)
+    undecided = {name for view in facts.hosts for name, wait_ns in view.awaited if wait_ns <= HANDSHAKE_NS + LONG_NS}
+    names = sorted(undecided - judged, key=str)
     return Step(f"a handshake with {servers(names)} gets no response", "capture for longer") if names else None
 
 

@@ -62,9 +62,16 @@ def test_the_last_voter_does_not_suspect_its_own_link_once_a_peer_refuses_connec
     assert "this member's link" not in line
 
 
-@pytest.mark.parametrize(("name", "spare"), [("hung-spare.at-leader", 5), ("unreachable-spare.at-leader", 4)])
+@pytest.mark.parametrize(
+    ("name", "spare"),
+    [
+        ("hung-spare.at-leader", "10.77.0.5"),
+        ("unreachable-spare.at-leader", "10.77.0.4"),
+        ("starved-spare.at-leader", "node1.lab.test"),
+    ],
+)
 def test_a_cluster_is_not_healthy_while_a_spare_is_silent_and_nothing_is_written(name, spare):
-    """At the new leader of five. The old one is stopped with SIGSTOP, or has no route. All writes time out."""
+    """At the new leader of five. The old one is stopped, has no route, or gets 0.2 % of a CPU. All writes time out."""
     (found,) = conditions(analyze(path(name)))
     assert (found.state, found.has_doubts) == ("unknown", False)
-    assert f"may be waiting for server 10.77.0.{spare}" in run("health", path(name)).out
+    assert f"may be waiting for server {spare}" in run("health", path(name)).out

@@ -83,8 +83,8 @@ class HostView(NamedTuple):
     """The peers that refused an earlier probe, and since when they have responded."""
     unanswering: tuple[ServerName, ...] = ()
     """The peers that complete TLS handshakes, but leave the first request of each new dqlite client unanswered."""
-    awaited: tuple[ServerName, ...] = ()
-    """The members whose response to a handshake has just become overdue."""
+    awaited: tuple[tuple[ServerName, int], ...] = ()
+    """The members whose response to a handshake is overdue, and the nanoseconds since that handshake."""
     earlier: tuple[HostFacts, ...] = ()
     """The other inspections of the last few seconds, oldest first."""
     statement_waits: tuple[float, ...] = ()

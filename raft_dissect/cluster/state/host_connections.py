@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts.hosts import Attempts, HostView
 from raft_dissect.cluster.state.writes import is_recent, least_round_trip
-from raft_dissect.cluster.thresholds import HANDSHAKE_NS, MIN_REFUSALS, RECENT_NS
+from raft_dissect.cluster.thresholds import MIN_REFUSALS, RECENT_NS
 from raft_dissect.observed.client_activity import LONG_NS
 from raft_dissect.observed.saturation import MIN_TRANSFER_BYTES
 from raft_dissect.observed.slow_writes import SLOW_NS
@@ -41,7 +41,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
         attempts=attempts,
         transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name in _unanswering(evidence, inspected) if name != view.server),
-        awaited=tuple(name for name, _ in facts.listed if _owes_handshake(name, evidence)),
+        awaited=tuple(_awaited(facts, evidence)),
         statement_waits=_statement_waits(view, facts, evidence, observations),
         seemingly_failing_ns=tuple(
             answered_ns
@@ -116,12 +116,13 @@ def _unanswering(evidence: Evidence, inspected: Inspected) -> Iterator[ServerNam
             yield name
 
 
-def _owes_handshake(name: ServerName, evidence: Evidence) -> bool:
-    """Whether a handshake with a member has been waiting for a second, but not for long enough to show a hang."""
+def _awaited(facts: ClusterFacts, evidence: Evidence) -> Iterator[tuple[ServerName, int]]:
+    """Yield the members that have answered no handshake since one that has waited for a second, and that wait."""
     end_ns = evidence.end.time_ns
-    greeted = evidence.at_port(name, "greeted").last_until(end_ns)
-    asked = evidence.at_port(name, "stalled").within(greeted.time_ns + 1 if greeted else 0, end_ns - LONG_NS)
-    return asked is not None and end_ns - asked.time_ns <= HANDSHAKE_NS + LONG_NS
+    for name, _ in facts.listed:
+        greeted = evidence.at_port(name, "greeted").last_until(end_ns)
+        if asked := evidence.at_port(name, "stalled").within(greeted.time_ns + 1 if greeted else 0, end_ns - LONG_NS):
+            yield name, end_ns - asked.time_ns
 
 
 def _peers(view: HostView, listed: Sequence[ListedServer]) -> dict[str, ServerName]:
