@@ -9,7 +9,8 @@ from raft_dissect.cluster.state.hosts import is_sending, voters_of
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.reinstalled import resent_since
 from raft_dissect.cluster.state.writes import current_commit_stalls, current_slow_stores, is_queueing
-from raft_dissect.cluster.thresholds import HANDSHAKE_NS, STABLE_NS
+from raft_dissect.cluster.thresholds import STABLE_NS
+from raft_dissect.diagnosis.client_doubts import awaited_handshake
 from raft_dissect.diagnosis.commits import awaits_leader
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import has_past_losses, raft_histories
@@ -19,7 +20,6 @@ from raft_dissect.diagnosis.words import seconds_between, server, servers
 from raft_dissect.observed.client_activity import LONG_NS
 from raft_dissect.util.references import joined
 from raft_dissect.util.units import counted, duration
-from raft_dissect.values import Place
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -133,7 +133,12 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     watched = dict.fromkeys((*members.voters, *tried, follower))
     unstable = [name for name in watched if name is not None and is_unstable(facts, name)]
     if not unstable:
-        return _uncounted(facts, members) or unaccounted_members(facts) or _recent_election(facts) or _awaited(facts)
+        return (
+            _uncounted(facts, members)
+            or unaccounted_members(facts)
+            or _recent_election(facts)
+            or awaited_handshake(facts)
+        )
     return Step(
         f"{servers(unstable)} restarted or disconnected moments ago",
         f"check the log of {servers(unstable)}, unless a restart was planned; capture for longer",
@@ -261,42 +266,6 @@ def _recent_election(facts: ClusterFacts) -> Step | None:
         f"the election was only {duration(leadership.seconds)} ago",
         "check the previous leader's log, unless the change was planned; capture for longer",
     )
-
-
-def stalled_clients(facts: ClusterFacts) -> Step | None:
-    """Return the doubt about a check without a write while a non-voter is silent. Watching longer does not settle it.
-
-    go-dqlite 1.11 tries the members in turn to find the leader. It skips a stopped one, but waits for a silent one.
-    A sole voter is tried first.
-    """
-    silent = {absence.server for absence in facts.absences if absence.kind != "down" and absence.is_current}
-    silent |= {name for view in facts.hosts for name, probe in view.probes if probe.outcome == "timeout"}
-    silent |= {name for view in facts.hosts for name, _ in view.awaited}
-    is_role_change = facts.last_write in [Place(found.place.time_ns, 0) for found in facts.configurations[-1:]]
-    if not (silent and facts.hosts and len(voters_of(facts)) > 1 and (facts.lacks_write or is_role_change)):
-        return None
-    names = servers(sorted(silent, key=str))
-    return Step(
-        f"no recent client write was seen, and clients that seek the leader may be waiting for {names}",
-        f"if writes fail, repair {names} first",
-    )
-
-
-def own_statements(view: HostView) -> str | None:
-    """Describe a follower's encrypted statements that are slow or seem to fail, while other clients may succeed."""
-    if waits := view.statement_waits:
-        longest = f"{'up to ' * (len(waits) > 1)}{duration(max(waits))}"
-        return f"{len(waits)} of its statements waited {longest} for a response"
-    count = len(view.seemingly_failing_ns)
-    return f"{count} of its statements seem to have failed, judging by their TLS records" if count > 1 else None
-
-
-def _awaited(facts: ClusterFacts) -> Step | None:
-    """Return the doubt about members that may be hung. Even a hung spare can stall the clients."""
-    judged = facts.still_missing | {name for view in facts.hosts for name, _ in view.probes}
-    undecided = {name for view in facts.hosts for name, wait_ns in view.awaited if wait_ns <= HANDSHAKE_NS + LONG_NS}
-    names = sorted(undecided - judged, key=str)
-    return Step(f"a handshake with {servers(names)} gets no response", "capture for longer") if names else None
 
 
 def local_doubt(view: HostView) -> Step | None:

@@ -16,7 +16,8 @@ from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
 from raft_dissect.cluster.thresholds import FAILING_NS, JUST_NOW_NS, WRITING_NS
-from raft_dissect.diagnosis.doubts import first_doubt, misdirected, own_statements, stalled_clients, unexplained_delay
+from raft_dissect.diagnosis.client_doubts import own_statements, stalled_clients
+from raft_dissect.diagnosis.doubts import first_doubt, misdirected, unexplained_delay
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import short_uptimes, stuck_connections, unusual_paths
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
