@@ -270,7 +270,7 @@ def test_all_formats_report_an_unknown_leader() -> None:
 
 @pytest.mark.parametrize("name", ["leader-killed", "leader-hung"])
 def test_a_candidate_that_stops_requesting_votes_is_not_the_last_of_two_voters(name: str) -> None:
-    """Captured with `host A`, so that only two members are visible. The servers' logs show a new leader."""
+    """Captured with `host A`, so that only two members are visible. The members report a new leader."""
     (cluster,) = analyze(TEST_DATA / "reported" / f"{name}.one-peer.pcap.xz").all_clusters
     assert not cluster.leaderless
     assert len(cluster.still_missing) == 1
