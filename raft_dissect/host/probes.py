@@ -222,15 +222,28 @@ def _handshake(connection: socket.socket, endpoint: str, issuers: list[bytes], a
             return Probe(endpoint, _after_timeout(secured))
         except OSError as error:  # an alert, or a server without TLS
             is_plaintext = isinstance(error, ssl.SSLError) and error.reason == "WRONG_VERSION_NUMBER"
-            return Probe(
-                endpoint, "responded", issuer=0 if is_plaintext else None, is_closed=not _has_received(secured)
-            )
-        certificate = secured.getpeercert(binary_form=True) or b""
-        found = Probe(endpoint, "responded", *(certificate_validity(certificate) or ()))
-        if issuer := certificate_issuer(certificate):
-            issuers.append(issuer)
-            found = found._replace(issuer=issuers.index(issuer) + 1)
+            found = _described(endpoint, _certificate_before_alert(secured), issuers)
+            return found._replace(issuer=0 if is_plaintext else found.issuer, is_closed=not _has_received(secured))
+        found = _described(endpoint, secured.getpeercert(binary_form=True) or b"", issuers)
         return found if api is None else _with_api(found, secured, api)
+
+
+def _certificate_before_alert(connection: ssl.SSLSocket) -> bytes:
+    """Return the server's certificate from a failed handshake, in DER; empty if it sent none.
+
+    In TLS 1.2 a server that requires a client certificate aborts the handshake, and `getpeercert` then raises an error.
+    """
+    session = connection._sslobj  # type: ignore[attr-defined]  # the chain is public only from Python 3.13
+    chain = session and session.get_unverified_chain()  # a connection that was reset at once has no session
+    return ssl.PEM_cert_to_DER_cert(chain[0].public_bytes()) if chain else b""
+
+
+def _described(endpoint: str, certificate: bytes, issuers: list[bytes]) -> Probe:
+    found = Probe(endpoint, "responded", *(certificate_validity(certificate) or ()))
+    if issuer := certificate_issuer(certificate):
+        issuers.append(issuer)
+        found = found._replace(issuer=issuers.index(issuer) + 1)
+    return found
 
 
 def _with_api(found: Probe, connection: ssl.SSLSocket, api: Api) -> Probe:

@@ -45,11 +45,12 @@ def serving(handle):
         thread.join()
 
 
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 @pytest.mark.parametrize("client_certificate", [ssl.CERT_OPTIONAL, ssl.CERT_REQUIRED])
-def test_a_tls_server_responds_with_its_certificate_and_gets_no_request(client_certificate):
+def test_a_tls_server_responds_with_its_certificate_and_gets_no_request(client_certificate, version):
     context, received = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), []
     context.load_cert_chain(CERTIFICATE)
-    context.verify_mode = client_certificate
+    context.verify_mode, context.maximum_version = client_certificate, version
 
     def handle(connection):
         with context.wrap_socket(connection, server_side=True) as secured:
