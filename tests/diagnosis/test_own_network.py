@@ -46,6 +46,13 @@ def test_refusals_by_the_own_firewall_do_not_make_the_peers_down():
     assert line("outbound-icmp").startswith("unknown: server node1 cannot connect to servers node2 and node3; check")
 
 
+def test_a_server_behind_the_default_reject_rule_is_not_down():
+    """The firewall of 10.77.0.1 responds with "port unreachable", which `connect` reports as a refusal."""
+    found = line("port-unreachable")
+    assert "open the port of server 10.77.0.1 in the firewall" in found
+    assert "is down" not in found
+
+
 def test_a_follower_whose_responses_are_intercepted_does_not_refer_to_the_leader():
     """A NAT rule sends its outgoing connections to a local HTTP server."""
     report = analyze(TEST_DATA / "services/transparent-proxy.pcapng.xz")

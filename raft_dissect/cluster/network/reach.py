@@ -163,7 +163,8 @@ class Reachability:
             if sender is not None and receiver is not None and (sender != receiver or is_neighbour_request):
                 known, named = (sender, receiver, *kept), before.get(key)
                 if named is None or named[0] != known:
-                    named = known, [Unreached(sender, receiver, *failure[2:]) for failure in kept]
+                    own = (failure for failure in kept if not _is_rejection(failure, kept))
+                    named = known, [Unreached(sender, receiver, *failure[2:]) for failure in own]
                 self._named[key] = named
         return tuple(
             sorted([failure for _, signs in self._named.values() for failure in signs], key=attrgetter("place"))
@@ -194,6 +195,15 @@ class Reachability:
             if failure.kind == "rejected" and failure.times >= MIN_REFUSALS
             if server_at(source, None) is None and server_at(host, port) == name
         ]
+
+
+def _is_rejection(failure: Unreached, others: Sequence[Unreached]) -> bool:
+    """Whether a refusal is only a system call's view of ICMP "port unreachable", the default of iptables' REJECT."""
+    if failure.kind != "refused" or failure.captured:
+        return False
+    first_ns, last_ns = failure.place.time_ns - _ALIVE_NS, failure.last.time_ns + _ALIVE_NS
+    rejections = (other for other in others if other.kind == "rejected")
+    return any(other.place.time_ns <= last_ns and other.last.time_ns >= first_ns for other in rejections)
 
 
 def _is_alive(last_seen_ns: int | None, since: Place) -> bool:
