@@ -148,6 +148,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         snapshot_bytes=facts.process.snapshot_bytes,
         log_fault=facts.process.log_fault,
         unacknowledging=tuple(map(pseudonym, facts.process.unacknowledging)),
+        unsent=tuple(map(pseudonym, facts.process.unsent)),
         unaccepted=facts.process.unaccepted,
         is_loop_blocked=facts.process.is_loop_blocked,
         is_socket_deleted=facts.process.is_socket_deleted,

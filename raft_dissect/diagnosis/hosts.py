@@ -118,9 +118,10 @@ def _network(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
     elif view.facts.is_loopback_down:
         text = Description("cannot be reached from its own host", "the loopback interface is down")
         yield _finding("no_route", name, text, Advice("run `ip link set lo up`"))
-    if peers := view.attempts.rejected_locally:
-        text = Description(f"cannot connect to {servers(peers)}", "the attempts are refused before they leave its host")
-        yield _finding("outbound_rejected", name, text, Advice("check the outbound rules of its own firewall"))
+    if peers := view.attempts.unsent:
+        text = Description(f"cannot connect to {servers(peers)}", "the packets do not leave its host")
+        advice = Advice("check the outbound rules of its own firewall, and `ip rule`")
+        yield _finding("outbound_rejected", name, text, advice)
     elif peers := view.attempts.ignored:
         text = Description(f"cannot connect to {servers(peers)}", "its host receives the responses, and drops them")
         advice = Advice("check that its own firewall admits the responses to its connections")

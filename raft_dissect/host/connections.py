@@ -20,12 +20,13 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.processes.finding import Ends
 
-_SOCK_DIAG, _BY_FAMILY, _INFO, _ESTABLISHED = 4, 20, 2, 1
+_SOCK_DIAG, _BY_FAMILY, _INFO = 4, 20, 2
+_ESTABLISHED, _SYN_SENT = 1, 2
 _REQUEST = struct.Struct("!BBB5xHH16s16s4x8s")
 """`struct inet_diag_req_v2`: family, protocol, extensions, both ports, both addresses and the cookie."""
 _NO_COOKIE = b"\xff" * 8
-_RESPONSE = struct.Struct("=xB70x")
-"""`struct inet_diag_msg`: the state."""
+_MESSAGE_BYTES = 72
+"""The size of `struct inet_diag_msg`, which precedes the attributes."""
 _TCP_INFO = struct.Struct("=44xI4xI12xI28xI52xI")
 """`struct tcp_info` of Linux 4.6: milliseconds since data was sent and received, the smoothed round-trip time in
 microseconds, retransmissions, and data segments."""
@@ -33,6 +34,23 @@ _ACTIVE_MS = 5000
 """An idle connection keeps an old round-trip time."""
 _DUPLICATES = slice(216, 220)
 """`tcpi_dsack_dups` of Linux 4.19: the retransmissions that the peer reported as unnecessary."""
+_SENDING = struct.Struct("=B3xB19xI8xI60xI40xI")
+"""`struct tcp_info`: the fields of `_Sending`, except the window."""
+_WINDOW = slice(228, 232)
+"""`tcpi_snd_wnd` of Linux 5.4: the peer's receive window."""
+_MIN_FAILURES = 2
+
+
+class _Sending(NamedTuple):
+    state: int
+    backoff: int
+    """How often the timer has doubled. A full queue on this host does not double it."""
+    in_flight: int
+    retransmitted: int
+    """The segments in flight whose latest retransmission has left TCP without an error."""
+    retransmissions: int
+    """All attempts, including the failed ones."""
+    unsent_bytes: int
 
 
 class _TcpInfo(NamedTuple):
@@ -62,14 +80,39 @@ def peer_history(address: str, connections: Sequence[Ends]) -> PeerHistory | Non
     return None
 
 
+def unsent(connections: Sequence[Ends]) -> list[Ends]:
+    """Return the connections whose packets this host fails to send. Call this in their network namespace.
+
+    An outbound firewall rule, a routing rule and a missing route all return an error to TCP. Loss elsewhere does not.
+    """
+    with suppress(OSError), closing(NetlinkSocket(_SOCK_DIAG)) as kernel:
+        return [ends for ends in connections if _fails_to_send(kernel, ends)]
+    return []
+
+
+def _fails_to_send(kernel: NetlinkSocket, ends: Ends) -> bool:
+    with suppress(OSError, struct.error, ValueError):
+        data = _query(kernel, ends)
+        found = _Sending(*_SENDING.unpack_from(data))
+        if found.state == _SYN_SENT:
+            return found.retransmissions >= _MIN_FAILURES and not found.retransmitted
+        is_held = found.unsent_bytes > 0 and not found.in_flight and any(data[_WINDOW])
+        return is_held and found.backoff >= _MIN_FAILURES
+    return False
+
+
 def _tcp_info(kernel: NetlinkSocket, ends: Ends) -> _TcpInfo:
+    data = _query(kernel, ends)
+    if data[:1] != bytes([_ESTABLISHED]):  # the lookup falls back to the listening socket
+        raise ConnectionError("the connection has been closed")
+    info, unnecessary = _TcpInfo(*_TCP_INFO.unpack_from(data)), int.from_bytes(data[_DUPLICATES], sys.byteorder)
+    return info._replace(retransmissions=max(info.retransmissions - unnecessary, 0))
+
+
+def _query(kernel: NetlinkSocket, ends: Ends) -> bytes:
+    """Return a connection's `struct tcp_info`."""
     family = socket.AF_INET6 if ":" in ends.remote[0] else socket.AF_INET
     packed = (socket.inet_pton(family, host) for host, _ in (ends.local, ends.remote))
     ports = ends.local[1], ends.remote[1]
     request = _REQUEST.pack(family, socket.IPPROTO_TCP, 1 << (_INFO - 1), *ports, *packed, _NO_COOKIE)
-    response = kernel.query(_BY_FAMILY, request)
-    if _RESPONSE.unpack_from(response) != (_ESTABLISHED,):  # the lookup falls back to the listening socket
-        raise ConnectionError("the connection has been closed")
-    data = attribute(response, _RESPONSE.size, _INFO)
-    info, unnecessary = _TcpInfo(*_TCP_INFO.unpack_from(data)), int.from_bytes(data[_DUPLICATES], sys.byteorder)
-    return info._replace(retransmissions=max(info.retransmissions - unnecessary, 0))
+    return attribute(kernel.query(_BY_FAMILY, request), _MESSAGE_BYTES, _INFO)

@@ -32,6 +32,7 @@ from raft_dissect.host.queues import (
     stuck_listen_queue,
     unaccepted_connections,
     unacknowledging_hosts,
+    unsent_to,
     usable_sockets,
 )
 from raft_dissect.host.routes import with_routes
@@ -191,6 +192,7 @@ def _process(pid: int, folder: str | None, facts: HostFacts, *, has_api: bool) -
         snapshots=snapshot_times(folder) if folder else None,
         log_fault=log_fault(pid, folder),
         unacknowledging=unacknowledging_hosts(pid),
+        unsent=unsent_to(pid),
         unaccepted=sum(waiting.values()),
         is_loop_blocked=any(path.startswith("@") for path in waiting),
         listen_queue=0 if is_stalled or not facts.own else stuck_listen_queue(pid, split(facts.own.address)[1]),

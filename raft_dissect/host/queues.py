@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.capture.detection.servers import descriptor_targets
 from raft_dissect.capture.processes.finding import sockets_of
+from raft_dissect.host.connections import unsent
+from raft_dissect.values import Endpoint
 
 if TYPE_CHECKING:
     from raft_dissect.capture.processes.finding import Ends
@@ -25,6 +27,7 @@ _API_SOCKETS = ("unix.socket", "control.socket", "kine.sock")
 _ACCEPT_SAMPLES = 10
 _SAMPLE_SECONDS = 0.1
 _MAX_HOSTS = 100
+_MAX_QUERIES = 1000
 
 
 def usable_sockets(pid: int) -> tuple[Ends, ...]:
@@ -36,6 +39,15 @@ def unacknowledging_hosts(pid: int) -> tuple[str, ...]:
     """Return the hosts to which a connection of the process keeps retransmitting. Raises OSError."""
     hosts = {ends.remote[0] for ends, state, timeouts in _tcp_sockets(pid) if 0 < _STUCK.get(state, 0) <= timeouts}
     return tuple(sorted(hosts)[:_MAX_HOSTS])
+
+
+def unsent_to(pid: int) -> tuple[str, ...]:
+    """Return the remote ends to which the process's own host fails to send. Raises OSError.
+
+    Call this in the network namespace of the process.
+    """
+    waiting = [ends for ends, state, _ in _tcp_sockets(pid) if state in _STUCK]
+    return tuple(sorted({str(Endpoint(*ends.remote)) for ends in unsent(waiting[:_MAX_QUERIES])})[:_MAX_HOSTS])
 
 
 def unaccepted_connections(pid: int) -> Counter[str]:

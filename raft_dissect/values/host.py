@@ -191,6 +191,8 @@ class ServerProcess(NamedTuple):
     """For the first few peers that may replicate the log."""
     is_loop_blocked: bool = False
     """Whether some of `unaccepted` wait at an abstract socket, which dqlite's own event loop serves."""
+    unsent: tuple[str, ...] = ()
+    """The remote ends of its connections whose packets the kernel has repeatedly failed to hand to an interface."""
 
     @property
     def is_out_of_files(self) -> bool:

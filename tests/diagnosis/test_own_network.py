@@ -46,6 +46,12 @@ def test_refusals_by_the_own_firewall_do_not_make_the_peers_down():
     assert line("outbound-icmp").startswith("unknown: server node1 cannot connect to servers node2 and node3; check")
 
 
+@pytest.mark.parametrize("name", ["outbound-dropped", "outbound-dropped.probed"])
+def test_a_host_that_drops_its_own_packets_blames_no_peer(name):
+    """The follower's firewall drops all outgoing packets to the cluster's port."""
+    assert line(name).endswith(": check the outbound rules of its own firewall, and `ip rule`\n")
+
+
 def test_a_server_behind_the_default_reject_rule_is_not_down():
     """The firewall of 10.77.0.1 responds with "port unreachable", which `connect` reports as a refusal."""
     found = line("port-unreachable")

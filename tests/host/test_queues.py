@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from raft_dissect.host.queues import is_socket_deleted, stuck_listen_queue, unaccepted_connections
+from tests.support.drive.command import environment
 from tests.support.rig.network import Network
 from tests.support.skips import needs_clusters
 
@@ -22,6 +23,29 @@ while not (hosts := unacknowledging_hosts(os.getpid())):
     time.sleep(0.1)
 print(*hosts)
 """
+_SEND = """
+import os, socket, subprocess, sys, time
+from raft_dissect.host.queues import unacknowledging_hosts, unsent_to
+
+listener = socket.create_server(("127.0.0.2", 9000))
+established, dialling = socket.create_connection(listener.getsockname()), socket.socket()
+subprocess.run(["iptables", "-w", "-A", sys.argv[1], "-p", "tcp", "-d", "127.0.0.2/31", "-j", "DROP"], check=True)
+established.send(b"x")
+dialling.setblocking(False)
+dialling.connect_ex(("127.0.0.3", 9000))
+while len(unsent_to(os.getpid())) < 2 and len(unacknowledging_hosts(os.getpid())) < 2:
+    time.sleep(0.1)
+print(*unsent_to(os.getpid()))
+"""
+
+
+@needs_clusters()
+@pytest.mark.parametrize(("chain", "unsent"), [("OUTPUT", ["127.0.0.2:9000", "127.0.0.3:9000"]), ("INPUT", [])])
+def test_packets_that_the_sending_host_drops_differ_from_those_that_are_lost_later(chain, unsent):
+    with Network() as network:
+        network.add(1)
+        command = [*network.command(1), sys.executable, "-c", _SEND, chain]
+        assert subprocess.check_output(command, env=environment(), text=True, timeout=60).split() == unsent
 
 
 def test_a_connection_waits_until_it_is_accepted():

@@ -45,12 +45,19 @@ class Attempts(NamedTuple):
     """The members whose handshakes with the server fail in that way, in either direction."""
     rejected_locally: tuple[ServerName, ...] = ()
     """The peers to which the server's connections are refused, although no packet of them leaves its host."""
+    dropped_locally: tuple[ServerName, ...] = ()
+    """The peers for which the server's own host drops its packets, although it has a route and an address."""
     ignored: tuple[ServerName, ...] = ()
     """The peers whose SYN-ACKs arrive at the server's host, which nevertheless keeps repeating its SYNs."""
     is_resetting: bool = False
     """Whether its host was still refusing one of `failing` when it was inspected. A listener itself never does."""
     other_mac: str | None = None
     """The MAC address to which packets for the server's address are sent, if its host sends from a different one."""
+
+    @property
+    def unsent(self) -> tuple[ServerName, ...]:
+        """The peers for which the server's packets do not leave its host."""
+        return tuple(dict.fromkeys((*self.rejected_locally, *self.dropped_locally)))
 
 
 class MissingRoutes(NamedTuple):

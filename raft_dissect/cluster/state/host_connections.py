@@ -32,12 +32,16 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     """Add what the captured connections show. The capture must be from this host alone."""
     observations, end_ns = inspected.observations, evidence.end.time_ns
     attempts = _attempts(view, facts.listed, observations, inspected.unreached, end_ns)
-    attempts = attempts._replace(rejected_locally=_rejected_locally(view, facts, evidence))
+    attempts = attempts._replace(
+        rejected_locally=_rejected_locally(view, facts, evidence),
+        dropped_locally=_dropped_locally(view, facts, evidence),
+    )
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
-    # A host that drops responses would also drop those to its probes.
-    tested = ((name, probe) for name, probe in view.probes if not (attempts.ignored and probe.outcome == "timeout"))
+    # A host that drops its server's packets, or their responses, may do the same to its probes.
+    is_filtered = attempts.ignored or attempts.dropped_locally
+    tested = ((name, probe) for name, probe in view.probes if not (is_filtered and probe.outcome == "timeout"))
     return view._replace(
-        probes=tuple((name, probe) for name, probe in tested if name not in attempts.rejected_locally),
+        probes=tuple((name, probe) for name, probe in tested if name not in attempts.unsent),
         attempts=attempts,
         transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name in _unanswering(evidence, inspected) if name != view.server),
@@ -92,6 +96,22 @@ def _rejected_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) -
     is_rejected = any(name in names and probe.outcome == "rejected" for name, probe in view.probes)
     is_captured = any(facts.last_seen(name) or evidence.packets(name).first_from(0) for name in names)
     return names if is_rejected or is_captured else ()
+
+
+def _dropped_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:
+    """Return the peers to whose port the kernel fails to send. A new connection shows that this is over."""
+    own, since_ns = view.server, evidence.end.time_ns - RECENT_NS
+    if own is None or view.facts.has_address is False:
+        return ()
+    # Clients soon abandon an attempt to connect, so one inspection may find none.
+    unsent = {split(address) for process in view.recent_processes[-2:] for address in process.unsent}
+    return tuple(
+        name
+        for name, member in facts.listed
+        if any((canonical(host), split(member.address)[1]) in unsent for host in member.hosts)
+        if name not in (own, *view.missing_routes.peers, *view.misled, *dict(view.slow_peers))
+        if not (view.responds(name) or evidence.at_port(name, "accepted", own).first_from(since_ns))
+    )
 
 
 def _refuses_another_source(name: ServerName, own: ServerName, evidence: Evidence) -> bool:
