@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.quorum import quorum
+from raft_dissect.cluster.state.writes import is_queueing
 from raft_dissect.cluster.thresholds import FAILING_NS
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.words import seconds_between, server, servers
@@ -30,11 +31,12 @@ def stalled_commits(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding
         awaited = [name for name in followers if name in stall.awaited]
         if awaits_leader(members, acknowledged):
             detail = "enough followers acknowledged it" if acknowledged else "it is the only voter"
-            yield _finding(stall, detail, [stall.leader])
+            yield _finding(stall, detail, [stall.leader], _check_disks(stall, [stall.leader]))
         elif not members.may_need(len(members.voters) - 1 - len(followers)) and not _may_lack_quorum(
             stall, members, facts
         ):
-            yield _finding(stall, f"{servers(awaited)} did not acknowledge it" if awaited else "", awaited)
+            detail = f"{servers(awaited)} did not acknowledge it" if awaited else ""
+            yield _finding(stall, detail, awaited, _check_paths(stall, awaited, facts) or _check_disks(stall, awaited))
 
 
 def _may_lack_quorum(stall: CommitStall, members: Quorum, facts: ClusterFacts) -> bool:
@@ -60,13 +62,27 @@ def _responds(name: ServerName, stall: CommitStall, facts: ClusterFacts, evidenc
     return evidence.raft_from(name, stall.leader).within(stall.place.time_ns, stall.last.time_ns) is not None
 
 
-def _finding(stall: CommitStall, detail: str, suspects: list[ServerName]) -> Finding:
+def _check_paths(stall: CommitStall, awaited: list[ServerName], facts: ClusterFacts) -> Advice | None:
+    """Return the advice for an entry that may still be queued on the way to each of the awaited followers."""
+    if not awaited or not all(is_queueing(facts, stall.leader, name) for name in awaited):
+        return None
+    return Advice(
+        f"check the bandwidth from {server(stall.leader)} to {servers(awaited)}",
+        "Their round-trip time is high or uneven. If the network has spare capacity, check the disks.",
+    )
+
+
+def _check_disks(stall: CommitStall, suspects: list[ServerName]) -> Advice:
+    action = f"run `sudo raft-dissect health` on {server(stall.leader)}, and check the voters' disks"
+    if suspects:
+        action = f"check the disk{'s' * (len(suspects) > 1)} of {servers(suspects)} with `iostat -x` and `df -h`"
+    return Advice(action, "A server that writes a large snapshot can delay its log for that long.")
+
+
+def _finding(stall: CommitStall, detail: str, suspects: list[ServerName], advice: Advice) -> Finding:
     """`suspects` are the servers that provably had not persisted the entry."""
     leader, wait = server(stall.leader), duration(seconds_between(stall.begun, stall.last))
     verb = "could not" if stall.ended else "has been unable to"
-    action = f"run `sudo raft-dissect health` on {leader}, and check the voters' disks"
-    if suspects:
-        action = f"check the disk{'s' * (len(suspects) > 1)} of {servers(suspects)} with `iostat -x` and `df -h`"
     return Finding.of(
         severity="warning" if stall.ended else "problem",
         kind="commits_stalled",
@@ -75,7 +91,7 @@ def _finding(stall: CommitStall, detail: str, suspects: list[ServerName]) -> Fin
             detail,
             'A write keeps its lock until it is committed, so other writes fail with "database is locked".',
         ),
-        advice=Advice(action, "A server that writes a large snapshot can delay its log for that long."),
+        advice=advice,
         servers=tuple(dict.fromkeys((*suspects, stall.leader))),
         evidence=(stall.place, stall.last),
         ended=stall.ended,

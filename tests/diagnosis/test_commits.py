@@ -81,3 +81,10 @@ def test_a_write_that_waits_for_the_disks_is_not_taken_for_an_open_transaction()
     line = run("health", str(TEST_DATA / "services/stalled-commit.pcapng.xz")).out
     assert "commits have stalled: check the disk of server 10.77.0.1" in line
     assert "transaction" not in line
+
+
+def test_an_entry_that_waits_in_the_leaders_uplink_does_not_implicate_the_followers_disks():
+    """A transfer fills the outgoing queue of LXD's node3."""
+    line = run("health", str(TEST_DATA / "services/saturated-uplink.stalled-commit.pcapng.xz")).out
+    assert "commits have stalled: check the bandwidth from server node3 to servers node1 and node2" in line
+    assert "disk" not in line
