@@ -235,7 +235,9 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     if found.leader is None:
         reason, advice = _why_no_leader_is_seen(facts, findings, steps)
         steps = tuple(step._replace(fault="") if step.fault == reason else step for step in steps)  # say it once
-        known = known._replace(remarks=() if steps else tuple(clues(facts, findings)))
+        # Without a leader, some failed writes are a mere symptom, and their advice is that no action is needed.
+        causes = [note for note in findings if (note.severity, KINDS[note.kind].subject) != ("note", "writes")]
+        known = known._replace(remarks=() if steps else tuple(clues(facts, causes)))
         warnings = [lost for view in facts.hosts if (lost := _probed_quorum(facts, view))]
         if steps and steps[0].is_direct and any(_is_waiting_voter(facts, view) for view in facts.hosts):
             warnings.append(Step("this member sees no leader", ""))

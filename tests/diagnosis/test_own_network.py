@@ -159,3 +159,15 @@ def test_a_voter_is_not_cut_off_because_its_first_failed_attempt_precedes_its_fi
     found = line("new-connections-dropped.at-leader")
     assert "3/3 voters up" in found
     assert "server 10.77.0.3 is behind a firewall" in found
+
+
+def test_probes_that_failed_without_a_carrier_do_not_implicate_the_peers_once_it_returns():
+    """The link of LXD's node3 flaps, and comes back after the last inspection."""
+    found = line("carrier-returns")
+    assert found.startswith("unknown: server node3 had no carrier on its link")
+    assert "check the hosts" not in found
+
+
+def test_a_member_without_a_leader_is_not_told_that_no_action_is_needed():
+    """The former leader loses 30 % of its packets, and one voter drops all. Statements find the database locked."""
+    assert line("locked-without-leader").startswith("unknown: a connection from server node1.lab.test to server node2")
