@@ -265,6 +265,8 @@ def _with_api(found: Probe, connection: ssl.SSLSocket, api: Api) -> Probe:
         try:
             status = re.match(r"HTTP/1\.[01] ([0-9]{3})", _header(connection, "GET /1.0"))
         except TimeoutError:
+            if _tcp_counter(connection, _RETRANSMISSIONS):
+                return found  # the request or its response may have been lost
             api.note_unanswered(found.address)
             return found._replace(api_status=0)
         return found._replace(api_status=int(status[1]) if status else None)

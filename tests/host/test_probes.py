@@ -98,7 +98,10 @@ def test_lxd_shows_its_clock_and_whether_it_serves_its_api(monkeypatch, offset, 
     assert (found.api_status, found.clock_offset) == (status, pytest.approx(offset, abs=1))
 
 
-def test_an_unanswered_api_request_is_not_repeated(monkeypatch):
+@pytest.mark.parametrize(("retransmissions", "status", "repeated"), [(0, 0, []), (1, None, ["GET /1.0"])])
+def test_an_unanswered_api_request_counts_unless_packets_were_lost_and_is_then_not_repeated(
+    monkeypatch, retransmissions, status, repeated
+):
     requests, api = [], Api()
 
     def header(_, request):
@@ -109,9 +112,10 @@ def test_an_unanswered_api_request_is_not_repeated(monkeypatch):
 
     monkeypatch.setattr(probes, "_header", header)
     monkeypatch.setattr(probes, "_RETRY_SECONDS", 3600)
+    monkeypatch.setattr(probes, "_tcp_counter", lambda *_: retransmissions)
     with socket.socket() as unused:
         found = [probes._with_api(Probe("member", "responded"), unused, api).api_status for _ in range(2)]
-    assert (found, requests) == ([0, 0], ["OPTIONS *", "GET /1.0", "OPTIONS *"])
+    assert (found, requests) == ([status, status], ["OPTIONS *", "GET /1.0", "OPTIONS *", *repeated])
 
 
 def test_a_server_without_tls_responds_by_closing_and_sees_the_mark_of_a_probe():
