@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import Observations
-    from raft_dissect.values import Member
+    from raft_dissect.values import Member, Place
     from raft_dissect.values.host import HostFacts, Inspection
 
 
@@ -102,8 +102,8 @@ def _slow_peers(facts: HostFacts, names: Mapping[str, ServerName]) -> tuple[tupl
 
 def _attributed(view: HostView, facts: ClusterFacts, evidence: Evidence, observations: Observations) -> HostView:
     """Keep what a host shows about its peers. A failed probe counts only if routes, addresses and links worked."""
-    if any(_exchanges_messages(facts, view, name) for name in view.unrouted):
-        view = view._replace(missing_routes=MissingRoutes())  # routing rules treat the inspecting process differently
+    unrouted = view.unrouted
+    view = view._replace(missing_routes=_missing_routes(facts, view))
     # In merged captures, the list has the lookups of only one host.
     listed = [entry for entry in facts.listed if entry.member in view.facts.members]
     view = view._replace(same_address=_same_address(listed), misresolved=_misresolved(facts, view, listed))
@@ -115,10 +115,18 @@ def _attributed(view: HostView, facts: ClusterFacts, evidence: Evidence, observa
         (name, probe)
         for name, probe in view.probes
         if name not in (*view.without_port, *view.misled)
-        if probe.outcome == "responded" or (name not in view.unrouted and rebound.isdisjoint((name, view.server)))
+        if probe.outcome == "responded" or (name not in unrouted and rebound.isdisjoint((name, view.server)))
         if not (probe.outcome in ("timeout", "stalled") and is_lossy and _may_be_loss(facts, view, name, evidence))
     )
     return view._replace(probes=probes, reopened=tuple(found for found in view.reopened if found[0] not in rebound))
+
+
+def _missing_routes(facts: ClusterFacts, view: HostView) -> MissingRoutes:
+    """Correct the missing routes by the traffic: they are back, or routing rules treat the server differently."""
+    starts = [start for name in view.unrouted if (start := _exchanging_since(facts, view, name))]
+    if not starts:
+        return view.missing_routes
+    return view.missing_routes._replace(ended=min(starts)) if min(starts) > view.place else MissingRoutes()
 
 
 def _may_be_loss(facts: ClusterFacts, view: HostView, peer: ServerName, evidence: Evidence) -> bool:
@@ -153,9 +161,10 @@ def _misresolved(facts: ClusterFacts, view: HostView, listed: Sequence[ListedSer
     return () if is_responding else tuple(name for name in names if name != view.server)
 
 
-def _exchanges_messages(facts: ClusterFacts, view: HostView, peer: ServerName) -> bool:
-    """Whether a peer keeps sending new messages to a host, which needs that host's ACKs."""
+def _exchanging_since(facts: ClusterFacts, view: HostView, peer: ServerName) -> Place | None:
+    """Return a peer's first message, if it keeps sending new ones to a host, which needs that host's ACKs."""
     known = facts.server(peer)
     if view.is_stopped or known is None or known.first_seen is None or known.last_seen is None:
-        return False
-    return is_sending(facts, peer) and known.last_seen.time_ns - known.first_seen.time_ns >= SECOND_NS
+        return None
+    is_steady = is_sending(facts, peer) and known.last_seen.time_ns - known.first_seen.time_ns >= SECOND_NS
+    return known.first_seen if is_steady else None
