@@ -24,8 +24,8 @@ from raft_dissect.commands.members import load_members
 from raft_dissect.commands.referral import (
     awaits_write,
     began_late,
-    may_flap,
     may_have_second_fault,
+    may_recur,
     referred_to_leader,
     sees_all_it_can,
     with_probe_hint,
@@ -348,7 +348,7 @@ def _watch(
         is_conclusive = worst(found) in stop.states or (
             is_final and sees_all_it_can(report, found, detected, needs_write=options.probe)
         )
-        is_awaiting = (awaits_write(report, found) or may_flap(report, found)) and not options.nagios
+        is_awaiting = (awaits_write(report, found) or may_recur(report, found)) and not options.nagios
         if is_final and (began_late(report, found) or may_have_second_fault(report, found) or is_awaiting):
             is_conclusive = False
         if is_late or (is_conclusive and not _is_pending(dissection, options, detected)):

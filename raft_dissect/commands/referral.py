@@ -67,18 +67,18 @@ def sees_all_it_can(
     return is_idle or (leader_to_ask(report, conditions, local) is not None and not lacks_write)
 
 
-def may_flap(report: Report, conditions: tuple[Condition, ...]) -> bool:
-    """Whether a check without a fault should continue, because the host's link has often lost its carrier.
+def may_recur(report: Report, conditions: tuple[Condition, ...]) -> bool:
+    """Whether a check without a fault should continue, after a recent election or many carrier losses.
 
-    The kernel does not date those losses, so they are no doubt: they may be months old.
+    Neither is a doubt: an election may be planned, and the kernel does not date its losses.
     """
     from raft_dissect.cluster.thresholds import MIN_LOSSES, STABLE_NS  # imported lazily: start-up time
 
     return all(found.state in ("healthy", "unknown") for found in conditions) and any(
-        view.facts.counters.carrier_losses >= MIN_LOSSES and view.place.time_ns - view.first.time_ns < STABLE_NS
+        view.has_new_term or (view.facts.counters is not None and view.facts.counters.carrier_losses >= MIN_LOSSES)
         for facts in report.all_clusters
         for view in facts.hosts
-        if view.facts.counters is not None
+        if view.place.time_ns - view.first.time_ns < STABLE_NS
     )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.facts.hosts import YOUNG_SECONDS
 from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.thresholds import MIN_LOSS_RATE, MIN_LOSSES, STABLE_NS, STARTING_NS
 from raft_dissect.diagnosis.drops import kernel_faults, kernel_filters
@@ -22,14 +23,13 @@ if TYPE_CHECKING:
 
 _MAX_HOSTS = 3
 _NEARLY_ALL = 0.9
-_RECENT_SECONDS = 120
 _SILENT = ("unanswered", "unacknowledged", "unresolved")
 
 
 def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName]) -> Iterator[Step]:
     """Yield the hints of one host. The servers in `named` already have a finding."""
     yield from _failing_joins(view)
-    process, age = view.facts.process, view.facts.term_seconds
+    process = view.facts.process
     if view.server is None or process is None:
         return
     name = server(view.server)
@@ -56,8 +56,8 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     if limit is not None and process.open_files >= _NEARLY_ALL * limit and not process.is_out_of_files:
         yield Step(f"{name} uses {process.open_files:,} of {limit:,} file descriptors", "check what holds them")
     is_unseen = [found.leader for found in facts.leaders] == [view.server] and not facts.elections and not named
-    if is_unseen and age is not None and age <= _RECENT_SECONDS and view.facts.term > 1:
-        yield Step(f"{name} entered term {view.facts.term} only {duration(max(age, 1))} ago", "")
+    if is_unseen and view.has_new_term:
+        yield Step(f"{name} entered term {view.facts.term} only {duration(view.facts.term_seconds or 1)} ago", "")
 
 
 def _former_members(view: HostView, name: ServerName, process: ServerProcess) -> Iterator[Step]:
@@ -89,7 +89,7 @@ def _reconnections(view: HostView, started_ns: int, histories: Mapping[ServerNam
     """Describe the peers that reconnected shortly before the capture, but well after the last start or election."""
     settled = min((view.place.time_ns - started_ns) / SECOND_NS, view.facts.term_seconds or 0)
     watched = (view.place.time_ns - view.first.time_ns) / SECOND_NS
-    oldest = min(settled - STARTING_NS / SECOND_NS, _RECENT_SECONDS)
+    oldest = min(settled - STARTING_NS / SECOND_NS, YOUNG_SECONDS)
     ages = {name: age for name, history in histories.items() if watched < (age := history.quiet_ms / 1000) <= oldest}
     if ages:
         yield Step(
@@ -130,7 +130,7 @@ def short_uptimes(facts: ClusterFacts) -> Iterator[str]:
     for view in facts.hosts:
         if view.server is not None and view.facts.process is not None:
             seconds = (view.place.time_ns - view.facts.process.started_ns) / SECOND_NS
-            if 0 < seconds <= _RECENT_SECONDS:
+            if 0 < seconds <= YOUNG_SECONDS:
                 yield f"the process of {server(view.server)} started only {duration(seconds)} ago"
 
 

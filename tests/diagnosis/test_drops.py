@@ -4,7 +4,7 @@ import pytest
 
 from raft_dissect.api import analyze
 from raft_dissect.capture.encoding import pcapng_file
-from raft_dissect.commands.referral import may_flap
+from raft_dissect.commands.referral import may_recur
 from raft_dissect.results.condition import conditions
 from raft_dissect.values.host import KernelCounters
 from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, host, inspected, write_inspected
@@ -55,7 +55,15 @@ def test_old_carrier_losses_prolong_a_check_but_leave_it_healthy(tmp_path, losse
     facts = host(1, counters=KernelCounters(carrier_losses=losses))
     report = analyze(write_inspected(tmp_path, facts, LEADING[: len(LEADING) * seconds // 10], seconds))
     (found,) = conditions(report)
-    assert (found.state, may_flap(report, (found,))) == ("healthy", continues)
+    assert (found.state, may_recur(report, (found,))) == ("healthy", continues)
+
+
+@pytest.mark.parametrize(("term", "age", "continues"), [(2, 50, True), (2, 500, False), (1, 50, False)])
+def test_a_recent_election_prolongs_a_check(tmp_path, term, age, continues):
+    """The former leader may pause every few seconds, and a check of five can fall between two pauses."""
+    report = analyze(write_inspected(tmp_path, host(1, term=term, term_seconds=age), LEADING[: len(LEADING) // 2], 5))
+    (found,) = conditions(report)
+    assert (found.state, may_recur(report, (found,))) == ("healthy", continues)
 
 
 def test_a_host_is_not_said_to_share_the_wrong_record_of_another_host(health):

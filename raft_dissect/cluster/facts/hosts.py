@@ -17,6 +17,8 @@ from raft_dissect.values.host import (
     ServerProcess,
 )
 
+YOUNG_SECONDS = 120
+"""A term, a process or a connection that is no older may be the trace of an intermittent fault."""
 _CONTENDED_PERCENT = 25
 """A thread that waits for a CPU this much of the time may simply not have had its turn to accept."""
 
@@ -145,6 +147,11 @@ class HostView(NamedTuple):
     def was_paused(self) -> bool:
         """Whether an earlier inspection of the last few seconds found the local process stopped or frozen."""
         return any(facts.process is not None and facts.process.is_paused for facts in self.earlier)
+
+    @property
+    def has_new_term(self) -> bool:
+        """Whether the local server has entered a term, other than the first, within `YOUNG_SECONDS`."""
+        return self.facts.term > 1 and self.facts.term_seconds is not None and self.facts.term_seconds <= YOUNG_SECONDS
 
     @property
     def recent_counts(self) -> KernelCounters:
