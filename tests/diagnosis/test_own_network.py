@@ -171,3 +171,10 @@ def test_probes_that_failed_without_a_carrier_do_not_implicate_the_peers_once_it
 def test_a_member_without_a_leader_is_not_told_that_no_action_is_needed():
     """The former leader loses 30 % of its packets, and one voter drops all. Statements find the database locked."""
     assert line("locked-without-leader").startswith("unknown: a connection from server node1.lab.test to server node2")
+
+
+def test_a_routing_rule_that_prohibits_connections_does_not_implicate_the_leaders_firewall():
+    """On node1, `ip rule` prohibits the cluster's port, so that `connect` fails with EACCES."""
+    found = line("prohibited-by-rule")
+    assert found.endswith("check the outbound rules of its own firewall, and `ip rule`\n")
+    assert "firewall at" not in found

@@ -123,6 +123,8 @@ class Unreached(NamedTuple):
     """The attempts that packets show."""
     traced: int = 0
     """The attempts that a traced process shows. Packets can show the same ones, so `times` is the larger count."""
+    is_prohibited: bool = False
+    """Whether the latest of those failed with EACCES or EPERM: by a rule on its own host, or by an ICMPv6 error."""
 
     def __repr__(self) -> str:
         return brief(self, "sender", "receiver", "kind", "address", "times")

@@ -83,7 +83,9 @@ class Reachability:
         if event.peer is not None and event.error is not None and event.hosts:
             kind, place, address = _OF_ERRORS[event.error], event.place, str(event.peer)
             failed = Unreached("", "", kind, address, 1, place, place, None, kind == "refused", None, None, None, None)
-            self._add((event.hosts[0], *event.peer), failed._replace(traced=1))
+            self._add(
+                (event.hosts[0], *event.peer), failed._replace(traced=1, is_prohibited=event.error == "prohibited")
+            )
 
     def _loses_all(self, source: str, host: str) -> None:
         """Record that even bare ACKs from `source` to `host` are lost, which rules out an MTU problem."""

@@ -82,7 +82,8 @@ def _rejected_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) -
     if view.server is None or not evidence.sees_tcp or evidence.has_drops:
         return ()
     own = [lost for lost in facts.unreached if lost.sender == view.server]
-    refusing = (lost.receiver for lost in own if lost.kind == "refused" and lost.traced >= MIN_REFUSALS)
+    denied = (lost for lost in own if lost.kind == "refused" or lost.is_prohibited)
+    refusing = (lost.receiver for lost in denied if lost.traced >= MIN_REFUSALS and lost.receiver not in view.unrouted)
     captured, here = {lost.receiver for lost in own if lost.captured}, evidence.hosts(view.server)
     rebound = {*view.misled, *(found.server for found in facts.rebindings)}  # this host may have taken that address
     names = tuple(
