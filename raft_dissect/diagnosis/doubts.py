@@ -116,6 +116,8 @@ def _may_delay_writes(finding: Finding, leader: ServerName) -> bool:
 
 def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follower: ServerName | None) -> Step | None:
     """Return the first sign of trouble that is too weak for a finding."""
+    if paused := next(filter(None, (recent_pause(view) for view in facts.hosts if view.server == leader)), None):
+        return paused  # it also delays the writes, and lets them find the database locked
     doubt, proven = facts.write_doubt, {backlog.follower for backlog in facts.backlogs}
     if doubt is not None and not (doubt.kind == "behind" and doubt.server in proven):
         return write_doubt(facts, doubt, leader)
@@ -310,12 +312,17 @@ def _stuck_locally(view: HostView) -> Step | None:
     )
 
 
+def recent_pause(view: HostView) -> Step | None:
+    """Return the doubt about a process that an inspection found paused, and that has run since."""
+    if view.server is None or not (view.was_paused or view.is_paused):
+        return None
+    return Step(f"the process of {server(view.server)} was paused moments ago", "check what stops or freezes it")
+
+
 def recent_start(view: HostView) -> Step | None:
     """Return the doubt about a process that may be in a restart loop, or may be paused again."""
-    if view.server is not None and view.was_paused:
-        return Step(f"the process of {server(view.server)} was paused moments ago", "check what stops or freezes it")
-    if view.server is None or view.young_seconds is None:
-        return None
+    if (paused := recent_pause(view)) or view.server is None or view.young_seconds is None:
+        return paused
     return Step(
         f"the process of {server(view.server)} started only {duration(view.young_seconds)} ago",
         "check its log, unless a restart was planned; capture for longer",

@@ -17,7 +17,7 @@ from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
 from raft_dissect.cluster.thresholds import FAILING_NS, JUST_NOW_NS, WRITING_NS
 from raft_dissect.diagnosis.client_doubts import own_statements, stalled_clients
-from raft_dissect.diagnosis.doubts import first_doubt, misdirected, unexplained_delay
+from raft_dissect.diagnosis.doubts import first_doubt, misdirected, recent_pause, unexplained_delay
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import short_uptimes, stuck_connections, unusual_paths
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
@@ -237,7 +237,8 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         steps = tuple(step._replace(fault="") if step.fault == reason else step for step in steps)  # say it once
         # Without a leader, some failed writes are a mere symptom, and their advice is that no action is needed.
         causes = [note for note in findings if (note.severity, KINDS[note.kind].subject) != ("note", "writes")]
-        known = known._replace(remarks=() if steps else tuple(clues(facts, causes)))
+        hints = [step.text for step in _just_over(facts, findings)] if steps else clues(facts, causes)
+        known = known._replace(remarks=tuple(hints))
         warnings = [lost for view in facts.hosts if (lost := _probed_quorum(facts, view))]
         if steps and steps[0].is_direct and any(_is_waiting_voter(facts, view) for view in facts.hosts):
             warnings.append(Step("this member sees no leader", ""))
@@ -281,13 +282,21 @@ def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool
     if has_fault:
         returned = just_back(facts, findings) if facts.hosts else ()
         steps = *slow_path(facts, findings), unexplained_delay(facts, findings), unaccounted_members(facts), *returned
-        texts = [step.text for step in (*steps, *(misdirected(facts, view) for view in facts.hosts)) if step]
+        own = *_just_over(facts, findings), *(misdirected(facts, view) for view in facts.hosts)
+        texts = [step.text for step in (*steps, *own) if step]
         return [*_slow_followers(facts, findings), *texts]
     return [
         *_slow_followers(facts, findings),
         *clues(facts, findings),
         *(step.text for step in just_back(facts, findings)),
     ]
+
+
+def _just_over(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:
+    """Return the faults of the inspected hosts that have ended during the check. Another fault must not hide them."""
+    pauses = (recent_pause(view) for view in facts.hosts if view.server not in facts.still_missing)
+    routes = (finding for finding in findings if finding.kind == "no_route" and finding.ended)
+    return [*filter(None, pauses), *(Step(finding.summary, finding.action) for finding in routes)]
 
 
 def _unheard(facts: ClusterFacts, found: Health, findings: Sequence[Finding]) -> list[str]:

@@ -88,3 +88,9 @@ def test_an_entry_that_waits_in_the_leaders_uplink_does_not_implicate_the_follow
     line = run("health", str(TEST_DATA / "services/saturated-uplink.stalled-commit.pcapng.xz")).out
     assert "commits have stalled: check the bandwidth from server node3 to servers node1 and node2" in line
     assert "disk" not in line
+
+
+def test_a_leader_that_was_seen_paused_does_not_point_at_its_writers():
+    """Its process runs only in short slices, so that most writes find the database locked."""
+    line = run("health", str(TEST_DATA / "services/paused-leader.contended.pcapng.xz")).out
+    assert "but the process of server 10.77.0.1 was paused moments ago" in line

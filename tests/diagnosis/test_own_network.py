@@ -178,3 +178,8 @@ def test_a_routing_rule_that_prohibits_connections_does_not_implicate_the_leader
     found = line("prohibited-by-rule")
     assert found.endswith("check the outbound rules of its own firewall, and `ip rule`\n")
     assert "firewall at" not in found
+
+
+def test_the_fault_of_a_peer_does_not_hide_that_the_own_link_has_just_been_down():
+    """The link of 10.77.0.1 flaps, and that of 10.77.0.3 is saturated."""
+    assert line("carrier-returns.second-fault").startswith("unknown: server 10.77.0.1 had no carrier")
