@@ -1,5 +1,6 @@
 """What the kernel's routes and links show, in a network namespace that has no default route."""
 
+import socket
 import subprocess
 import sys
 
@@ -71,6 +72,16 @@ def test_a_route_into_a_bridge_a_static_neighbour_and_a_shared_mac_address_are_n
         assert run(*inspect) == "[2] [3] [2, 3]"
         run("ip", "neigh", "replace", network.ip(2), "lladdr", network.mac(1), "dev", "eth0", "nud", "stale")
         assert run(*inspect) == "[2] [3] [2]"
+
+
+def test_the_neighbours_of_an_interface_without_arp_share_no_mac_address():
+    with Network() as network:
+        network.add(1)
+        subprocess.run([*network.command(1), "ip", "link", "set", "eth0", "arp", "off"], check=True)
+        with network.socket(1, socket.AF_INET, socket.SOCK_DGRAM) as sender:
+            sender.sendto(b"", (network.ip(2), 9000))
+        command = *network.command(1), sys.executable, "-c", _UNUSUAL, *(f"{network.ip(n)}:9000" for n in (1, 2))
+        assert subprocess.check_output(command, text=True) == "[] [] []\n"
 
 
 @pytest.mark.parametrize("has_listener", [False, True])

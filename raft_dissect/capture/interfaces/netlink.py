@@ -38,7 +38,7 @@ _FAMILY_BYTES, _IPV4_BYTES = 2, 4
 _LOCAL = 2
 _TABLE_ENTRY = 0x2000
 """RTM_F_FIB_MATCH: return the matching entry, which names the device of a local address instead of loopback."""
-_INCOMPLETE, _FAILED, _PERMANENT = 0x01, 0x20, 0x80
+_INCOMPLETE, _FAILED, _NO_ARP, _PERMANENT = 0x01, 0x20, 0x40, 0x80
 _BUFFER = 65536
 
 
@@ -146,6 +146,7 @@ class RouteSocket(NetlinkSocket):
             for _, body in self._request(_GET_NEIGHBOUR, _DUMP, bytes(_NEIGHBOUR.size))
             for family, state in [_NEIGHBOUR.unpack_from(body)]
             if family in (socket.AF_INET, socket.AF_INET6)
+            if not state & _NO_ARP  # an interface without ARP gives every neighbour its own MAC address
         ]
 
     def _route(self, destination: str, source: str | None, flags: int) -> Route | None:
