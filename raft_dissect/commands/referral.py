@@ -68,14 +68,17 @@ def sees_all_it_can(
 
 
 def may_recur(report: Report, conditions: tuple[Condition, ...]) -> bool:
-    """Whether a check without a fault should continue, after a recent election or many carrier losses.
+    """Whether a check without a fault should continue, after an election, carrier losses or one follower's stall.
 
-    Neither is a doubt: an election may be planned, and the kernel does not date its losses.
+    None is a doubt: an election may be planned, the kernel does not date its losses, and that stall delays no commit.
     """
+    from raft_dissect.cluster.state.writes import current_slow_stores  # imported lazily: start-up time
     from raft_dissect.cluster.thresholds import MIN_LOSSES, STABLE_NS  # imported lazily: start-up time
 
     return all(found.state in ("healthy", "unknown") for found in conditions) and any(
-        view.has_new_term or (view.facts.counters is not None and view.facts.counters.carrier_losses >= MIN_LOSSES)
+        view.has_new_term
+        or (view.facts.counters is not None and view.facts.counters.carrier_losses >= MIN_LOSSES)
+        or any(not run.is_repeated for run in current_slow_stores(facts).values())
         for facts in report.all_clusters
         for view in facts.hosts
         if view.place.time_ns - view.first.time_ns < STABLE_NS

@@ -10,6 +10,7 @@ from raft_dissect.values.host import KernelCounters
 from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, host, inspected, write_inspected
 from tests.support.build.scripts import address
 from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
 
 BEFORE = KernelCounters(2, 1, 100, 100, 100, 100, 100)
 
@@ -64,6 +65,12 @@ def test_a_recent_election_prolongs_a_check(tmp_path, term, age, continues):
     report = analyze(write_inspected(tmp_path, host(1, term=term, term_seconds=age), LEADING[: len(LEADING) // 2], 5))
     (found,) = conditions(report)
     assert (found.state, may_recur(report, (found,))) == ("healthy", continues)
+
+
+def test_a_followers_first_slow_write_prolongs_a_check():
+    """Each write to the log of LXD's node2 takes 1.5 s. The leader commits with the other follower."""
+    report = analyze(TEST_DATA / "services/slow-follower.first-writes.pcapng.xz")
+    assert may_recur(report, conditions(report))
 
 
 def test_a_host_is_not_said_to_share_the_wrong_record_of_another_host(health):
