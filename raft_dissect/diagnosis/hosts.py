@@ -120,7 +120,7 @@ def _network(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
         yield _finding("no_route", name, text, Advice("run `ip link set lo up`"))
     if peers := view.attempts.unsent:
         text = Description(f"cannot connect to {servers(peers)}", "the packets do not leave its host")
-        advice = Advice("check the outbound rules of its own firewall, and `ip rule`")
+        advice = Advice("check the outbound rules of its own firewall, `ip rule` and `tc qdisc`")
         yield _finding("outbound_rejected", name, text, advice)
     elif peers := view.attempts.ignored:
         text = Description(f"cannot connect to {servers(peers)}", "its host receives the responses, and drops them")
