@@ -183,3 +183,10 @@ def test_a_routing_rule_that_prohibits_connections_does_not_implicate_the_leader
 def test_the_fault_of_a_peer_does_not_hide_that_the_own_link_has_just_been_down():
     """The link of 10.77.0.1 flaps, and that of 10.77.0.3 is saturated."""
     assert line("carrier-returns.second-fault").startswith("unknown: server 10.77.0.1 had no carrier")
+
+
+def test_a_silent_member_with_a_dns_name_is_one_server_although_a_configuration_gives_its_id():
+    """The interface of LXD's node3, which resolves to 10.77.0.3, is down. The leader promotes another member."""
+    found = line("named-member-unplugged")
+    assert "server node3 is unreachable" in found
+    assert "server 10.77.0.3" not in found

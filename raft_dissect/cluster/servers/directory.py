@@ -349,13 +349,18 @@ class Directory:
         return index
 
     def _only_listed(self, bindings: Sequence[tuple[str, ServerName]]) -> Iterator[tuple[str, ServerName]]:
-        """Yield the listed address of each sender whose messages have only its id, unless a known server is there."""
+        """Yield the listed address of each server that is known only by its id, unless a known server is there.
+
+        That is a sender without an address, or a silent member whose configuration has a DNS name.
+        """
         if not self.listed:
             return
         occupied = {*self._senders, *(split(address)[0] for address, _ in bindings)}
         if occupied.isdisjoint(host for member in self.listed for host in hosts_of(member)):
             return  # small ids repeat in other clusters
-        unbound = {name for senders in self._senders.values() for name in senders} - {name for _, name in bindings}
+        senders, bound = {name for names in self._senders.values() for name in names}, {name for _, name in bindings}
+        placed = {name for address, name in bindings if is_literal(split(address)[0])}
+        unbound = (senders - bound) | (bound - placed - senders)
         for member in self.listed:
             hosts, port = [*filter(is_literal, hosts_of(member))], port_number(member.address)
             if member.id and member.id in unbound and port and occupied.isdisjoint(hosts):
