@@ -17,6 +17,7 @@ from raft_dissect.cluster.state.hosts import (
     may_be_electing,
     voters_of,
 )
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import FULL_SIZED_PING, listed, quorum_impact, server, servers
 from raft_dissect.util.addresses import is_loopback, split
@@ -201,7 +202,9 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
         fault = "gets no response from" if failed == unreached else "cannot connect to"
         summary = f"{_origin(view)} {fault} {servers(failed)}, so quorum is lost{doubt}"
         hosts = f"the host{'s' * (len(failed) > 1)} of {servers(failed)}"
-        action = f"check {hosts}, then this member's link, routes and firewall"
+        suspects = [hosts, "this member's link, routes and firewall"]
+        is_own = is_silent and len(failed) >= USUAL_VOTERS  # so many hosts rarely fail together
+        action = "check " + ", then ".join(reversed(suspects) if is_own else suspects)
         return _warning("probe_failed", [view.server], Description(summary), Advice(action))
     if not is_silent or (has_leader(facts, view) and len(peers) == 1):
         return None

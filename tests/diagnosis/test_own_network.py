@@ -190,3 +190,8 @@ def test_a_silent_member_with_a_dns_name_is_one_server_although_a_configuration_
     found = line("named-member-unplugged")
     assert "server node3 is unreachable" in found
     assert "server 10.77.0.3" not in found
+
+
+def test_a_member_that_reaches_none_of_three_peers_suspects_its_own_link_first():
+    """The switch port of LXD's node3 has left the bridge, but keeps its carrier."""
+    assert "check this member's link, routes and firewall, then the hosts" in line("wrong-vlan.probed")
