@@ -377,11 +377,19 @@ def _for_absence(facts: ClusterFacts, absence: Absence) -> Step:
         host = facts.new_host(absence.server)
         action = f"check whether it has moved to {host}" if host else "check which host has that address"
         default = Step("does not respond at its address", action)
-    elif absence.kind == "unresponsive" and any(absence.server in view.unacknowledging for view in facts.hosts):
-        default = default._replace(action="check its host, the firewalls and the MTU, because TCP keeps retransmitting")
-    elif absence.kind == "unresponsive" and absence.evidence == "campaign":  # its process runs
-        default = default._replace(action="check the network between it and the leader")
+    elif absence.kind == "unresponsive":
+        default = default._replace(action=_for_silence(facts, absence) or default.action)
     return default
+
+
+def _for_silence(facts: ClusterFacts, absence: Absence) -> str | None:
+    """Return the action for an unresponsive server, if some evidence narrows down where to look."""
+    name = absence.server
+    if any(view.responds(name) for view in facts.hosts) and all(view.server != name for view in facts.hosts):
+        return "run `sudo raft-dissect health` there, because it answers probes; then check the firewalls and the MTU"
+    if any(name in view.unacknowledging for view in facts.hosts):
+        return "check its host, the firewalls and the MTU, because TCP keeps retransmitting"
+    return "check the network between it and the leader" if absence.evidence == "campaign" else None
 
 
 def _unreached_by(facts: ClusterFacts, name: ServerName) -> list[ServerName]:

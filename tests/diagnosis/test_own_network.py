@@ -195,3 +195,8 @@ def test_a_silent_member_with_a_dns_name_is_one_server_although_a_configuration_
 def test_a_member_that_reaches_none_of_three_peers_suspects_its_own_link_first():
     """The switch port of LXD's node3 has left the bridge, but keeps its carrier."""
     assert "check this member's link, routes and firewall, then the hosts" in line("wrong-vlan.probed")
+
+
+def test_the_leader_refers_to_a_silent_follower_that_answers_probes():
+    """The firewall of 10.77.0.3 drops its outgoing SYNs, which only that host can see."""
+    assert "10.77.0.3 is unresponsive: run `sudo raft-dissect health` there" in line("outbound-dropped.at-leader")
