@@ -34,7 +34,7 @@ _ACTIVE_MS = 5000
 """An idle connection keeps an old round-trip time."""
 _DUPLICATES = slice(216, 220)
 """`tcpi_dsack_dups` of Linux 4.19: the retransmissions that the peer reported as unnecessary."""
-_SENDING = struct.Struct("=B3xB19xI8xI60xI40xI")
+_SENDING = struct.Struct("=BxBxB19xI8xI60xI40xI")
 """`struct tcp_info`: the fields of `_Sending`, except the window."""
 _WINDOW = slice(228, 232)
 """`tcpi_snd_wnd` of Linux 5.4: the peer's receive window."""
@@ -43,6 +43,7 @@ _MIN_FAILURES = 2
 
 class _Sending(NamedTuple):
     state: int
+    timeouts: int
     backoff: int
     """How often the timer has doubled. A full queue on this host does not double it."""
     in_flight: int
@@ -95,7 +96,8 @@ def _fails_to_send(kernel: NetlinkSocket, ends: Ends) -> bool:
         data = _query(kernel, ends)
         found = _Sending(*_SENDING.unpack_from(data))
         if found.state == _SYN_SENT:
-            return found.retransmissions >= _MIN_FAILURES and not found.retransmitted
+            # A timeout without an attempt means that the previous copy is still queued, as for an ARP reply.
+            return found.retransmissions >= max(found.timeouts, _MIN_FAILURES) and not found.retransmitted
         is_held = found.unsent_bytes > 0 and not found.in_flight and any(data[_WINDOW])
         return is_held and found.backoff >= _MIN_FAILURES
     return False

@@ -48,6 +48,31 @@ def test_packets_that_the_sending_host_drops_differ_from_those_that_are_lost_lat
         assert subprocess.check_output(command, env=environment(), text=True, timeout=60).split() == unsent
 
 
+_VANISH = """
+import os, select, socket, subprocess, sys, time
+from raft_dissect.host.queues import unsent_to
+
+neighbour = ["ip", "neigh", "add", sys.argv[1], "dev", "eth0", "lladdr", "02:00:00:00:00:99"]
+subprocess.run(neighbour, check=True)
+dialling = socket.socket()
+dialling.setblocking(False)
+dialling.connect_ex((sys.argv[1], 9000))
+while int.from_bytes(dialling.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 104)[100:], sys.byteorder) < 2:
+    time.sleep(0.05)
+subprocess.run(["ip", "neigh", "delete", *neighbour[3:]], check=True)
+while not select.select([], [dialling], [], 0.1)[1]:
+    print(*unsent_to(os.getpid()))
+"""
+
+
+@needs_clusters()
+def test_a_syn_that_waits_for_the_arp_reply_of_a_vanished_peer_is_not_dropped_by_its_own_host():
+    with Network() as network:
+        network.add(1)
+        command = [*network.command(1), sys.executable, "-c", _VANISH, network.ip(2)]
+        assert subprocess.check_output(command, env=environment(), text=True, timeout=60).split() == []
+
+
 def test_a_connection_waits_until_it_is_accepted():
     with socket.socket(socket.AF_UNIX) as listener, socket.socket(socket.AF_UNIX) as client:
         listener.bind(f"\0queues-{os.getpid()}")
