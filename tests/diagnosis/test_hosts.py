@@ -592,6 +592,12 @@ def test_a_missing_route_is_ignored_while_that_member_keeps_responding(capture):
     assert health(capture(host(1, unrouted=(address(2),)), LEADING))["state"] == "healthy"
 
 
+def test_a_route_has_not_returned_merely_because_the_only_inspection_precedes_the_first_response(tmp_path):
+    path, facts = tmp_path / "live.pcapng", host(1, unrouted=(address(2),))
+    path.write_bytes(b"".join(pcapng_file([inspected(facts), *LEADING], 1)))
+    assert "no route" not in run("report", str(path)).out
+
+
 def test_a_missing_route_to_a_spare_does_not_degrade_the_cluster(capture):
     done = run("health", capture(host(1, (*THREE, "spare"), unrouted=(address(4),)), LEADING))
     assert (done.code, "server node1 has no route to server node4" in done.out) == (0, True)

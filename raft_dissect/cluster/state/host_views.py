@@ -126,7 +126,8 @@ def _missing_routes(facts: ClusterFacts, view: HostView) -> MissingRoutes:
     starts = [start for name in view.unrouted if (start := _exchanging_since(facts, view, name))]
     if not starts:
         return view.missing_routes
-    return view.missing_routes._replace(ended=min(starts)) if min(starts) > view.place else MissingRoutes()
+    was_silent = min(starts).time_ns > max(view.place.time_ns, view.first.time_ns + facts.timing.following_ns)
+    return view.missing_routes._replace(ended=min(starts)) if was_silent else MissingRoutes()
 
 
 def _may_be_loss(facts: ClusterFacts, view: HostView, peer: ServerName, evidence: Evidence) -> bool:
