@@ -498,3 +498,11 @@ def test_a_connection_opened_after_a_firewall_rule_was_removed_proves_no_mtu_fau
 def test_an_outage_that_began_before_the_capture_is_reported_after_it_ends() -> None:
     script = beat(beat(Script(handshakes=False), 0, 9000, 3), 9000, 12_000, 2, 3)
     assert missing(facts(script)) == [("10.0.0.2", "unresponsive", 0, pytest.approx(9000, abs=5))]
+
+
+def test_responses_to_a_leader_whose_requests_are_not_yet_readable_are_not_unanswered_requests() -> None:
+    """A trace that attaches during a long message shows the responses for some seconds before any request."""
+    script = Script(handshakes=False)
+    for time in range(0, 6000, 400):
+        script.at(time).result(2, 1, 2, 1)
+    assert missing(facts(beat(script, 6000, 12_000, 2), *opened(100))) == []

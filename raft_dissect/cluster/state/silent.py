@@ -184,8 +184,10 @@ class _Server:
         first = self._raft.first_from(0) if evidence.has_start else None
         if first is None or any(snapshot.follower == name for snapshot in facts.snapshots):
             return
-        # Only readable requests count. The rest of a long message needs no response.
-        for flow in (flow for flow in facts.traffic if flow.receiver == name):
+        # Only leaders and candidates send requests. The rest of a long message is unreadable, and needs no response.
+        asking = {leadership.leader for leadership in facts.leaders if leadership.first < first}
+        asking |= {election.candidate for election in facts.elections if election.place < first}
+        for flow in (flow for flow in facts.traffic if flow.receiver == name and flow.sender in asking):
             is_early = evidence.since_ns <= flow.first.time_ns <= first.time_ns - self._timing.hung_ns
             if is_early and self._response_would_show(flow.sender):
                 requests = evidence.raft_from(flow.sender, name)
