@@ -75,3 +75,10 @@ def test_a_cluster_is_not_healthy_while_a_spare_is_silent_and_nothing_is_written
     (found,) = conditions(analyze(path(name)))
     assert (found.state, found.has_doubts) == ("unknown", False)
     assert f"may be waiting for server {spare}" in run("health", path(name)).out
+
+
+def test_a_member_that_is_cut_off_does_not_prove_a_lost_quorum_from_its_own_roles():
+    """At node3 of four LXD members, whose firewall rejects node4. node2 stopped, and node4 leads with node1's vote."""
+    (found,) = conditions(analyze(path("demoted-while-cut-off")))
+    assert found.state == "unknown"
+    assert "check the firewall of its host" in found.next_step

@@ -276,7 +276,17 @@ def _no_connected_quorum(facts: ClusterFacts, members: Quorum, gap: Leaderless, 
     running = [name for name in members.voters if name not in failed]
     reach = (sum(frozenset((name, other)) not in blocked for other in running) for name in running)
     are_all = members.is_known or (evidence is not None and _addressed_all(facts, set(members.voters), gap, evidence))
-    return are_all and max(reach, default=0) < members.needed
+    return are_all and max(reach, default=0) < members.needed and not _may_be_replaced(facts, members, gap)
+
+
+def _may_be_replaced(facts: ClusterFacts, members: Quorum, gap: Leaderless) -> bool:
+    """Whether a non-voter may have been promoted between the last message from a leader and a voter's failure.
+
+    A member that is cut off does not learn that it has lost its vote.
+    """
+    due_ns = gap.first.time_ns + facts.timing.campaign_ns
+    had_time = gap.begins or any(absence.begun.time_ns > due_ns for absence in members.missing)
+    return had_time and not facts.still_missing.issuperset(members.others)
 
 
 def _addressed_all(facts: ClusterFacts, voters: set[ServerName], gap: Leaderless, evidence: Evidence) -> bool:
