@@ -200,3 +200,10 @@ def test_a_member_that_reaches_none_of_three_peers_suspects_its_own_link_first()
 def test_the_leader_refers_to_a_silent_follower_that_answers_probes():
     """The firewall of 10.77.0.3 drops its outgoing SYNs, which only that host can see."""
     assert "10.77.0.3 is unresponsive: run `sudo raft-dissect health` there" in line("outbound-dropped.at-leader")
+
+
+def test_a_member_whose_firewall_resets_its_own_probes_does_not_say_that_a_peer_refuses_them():
+    """The firewall of LXD's node3 answers its outgoing connections with resets. node1 is healthy."""
+    found = line("outbound-reset.probed")
+    assert "check the outbound rules of its own firewall" in found
+    assert "node1" not in found

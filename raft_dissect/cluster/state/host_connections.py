@@ -37,9 +37,10 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
         dropped_locally=_dropped_locally(view, facts, evidence),
     )
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
-    # A host that drops its server's packets, or their responses, may do the same to its probes.
-    is_filtered = attempts.ignored or attempts.dropped_locally
-    tested = ((name, probe) for name, probe in view.probes if not (is_filtered and probe.outcome == "timeout"))
+    # A host that drops or rejects its server's packets, or drops their responses, may do the same to its probes.
+    own_doing = {"timeout"} if attempts.ignored or attempts.dropped_locally else set()
+    own_doing |= {"refused", "rejected"} if attempts.rejected_locally else set()
+    tested = ((name, probe) for name, probe in view.probes if probe.outcome not in own_doing)
     return view._replace(
         probes=tuple((name, probe) for name, probe in tested if name not in attempts.unsent),
         attempts=attempts,
