@@ -31,6 +31,7 @@ _ABSENCES: dict[AbsenceKind, Step] = {
     "cut_off": Step("is cut off", "check the network and the firewalls on the path to it"),
     "unresponsive": Step("is unresponsive", "check its process and the network to it"),
 }
+_REFUSING = Step("refuses connections", "run `sudo raft-dissect health` there, and stop no other voter meanwhile")
 
 
 def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> tuple[Step, ...]:
@@ -47,8 +48,9 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
         if health.state == "no_leader" and any(absence.server not in covered for absence in health.members.missing):
             steps.append(_restore(health.members))
         else:
-            hung = (found for found in health.members.missing if found.kind == "hung" and found.server not in covered)
-            steps += [_about_absence(facts, absence, ()) for absence in hung]
+            uncovered = [absence for absence in health.members.missing if absence.server not in covered]
+            steps += [_about_absence(facts, absence, ()) for absence in uncovered if absence.kind == "hung"]
+            steps += [_about(absence.server, _REFUSING) for absence in uncovered if absence.evidence == "refused"]
         return *steps, *map(_with_reason, aborts)
     members = health.members
     rest = members._replace(
@@ -366,7 +368,7 @@ def _for_absence(facts: ClusterFacts, absence: Absence) -> Step:
         where = f"on {resolved}" if resolved else "there"
         default = default._replace(action=f"start it, or run `sudo raft-dissect health` {where} to see why")
     elif absence.kind == "unresponsive" and absence.evidence == "refused":
-        default = Step("refuses connections", "start it, or if it is running, check its listener and its address")
+        default = Step("refuses connections", "start it, or if it is running, check its listener, firewall and address")
     elif absence.kind == "cut_off" and (peers := _unreached_by(facts, absence.server)):
         default = Step(f"cannot reach {servers(peers)}", "check the firewalls at both ends, and the network")
     elif absence.kind == "cut_off" and absence.evidence == "campaign":  # its small vote requests do arrive

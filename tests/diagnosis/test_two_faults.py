@@ -82,3 +82,8 @@ def test_a_member_that_is_cut_off_does_not_prove_a_lost_quorum_from_its_own_role
     (found,) = conditions(analyze(path("demoted-while-cut-off")))
     assert found.state == "unknown"
     assert "check the firewall of its host" in found.next_step
+
+
+def test_a_fault_of_the_own_host_does_not_hide_a_stopped_voter():
+    """The firewall of node3 rejects the leader, and node2 has been stopped."""
+    assert "server node2 refuses connections" in run("health", path("demoted-while-cut-off")).out
