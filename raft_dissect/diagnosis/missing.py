@@ -23,7 +23,9 @@ RESTART_SECONDS = 5.0
 """A server that is back within this time is considered restarted, which is reported as a note."""
 _STALL_SECONDS = 5.0
 """A shorter silence that has ended is only a note. Overloaded hosts cause such pauses without affecting the cluster."""
-_OTHER_HOST = "If it is listening, another host has its address; add `-i IFACE` to see which."
+_OTHER_HOST = (
+    "If it is listening, check its firewall, and whether another host has its address (`-i IFACE` shows that)."
+)
 _KINDS: dict[AbsenceKind, str] = {
     "down": "server_down",
     "gone": "server_gone",

@@ -207,3 +207,10 @@ def test_a_member_whose_firewall_resets_its_own_probes_does_not_say_that_a_peer_
     found = line("outbound-reset.probed")
     assert "check the outbound rules of its own firewall" in found
     assert "node1" not in found
+
+
+def test_a_peer_that_refuses_connections_is_not_called_down_while_it_uses_an_older_one():
+    """At a follower of LXD. The firewall of node1 answers connections to its port with resets."""
+    found = line("peer-firewall-resets")
+    assert "node1 refuses connections" in found
+    assert "firewall" in found
