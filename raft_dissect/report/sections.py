@@ -24,7 +24,6 @@ from raft_dissect.report.cells import (
 from raft_dissect.report.names import addresses_of
 from raft_dissect.report.tables import FACTS
 from raft_dissect.report.words import (
-    ABSENCES,
     BURSTS,
     COMMITTED,
     ELECTION_CAUSES,
@@ -34,6 +33,7 @@ from raft_dissect.report.words import (
     REJECTIONS,
     SNAPSHOT_OUTCOMES,
     UNREACHED,
+    absence_state,
 )
 from raft_dissect.util import units
 
@@ -159,7 +159,7 @@ SECTIONS: dict[str, Section] = {
         "Missing servers",
         "absences",
         *_columns(server, server="server"),
-        *_columns(display_word(ABSENCES), kind="~state"),
+        column("~state", lambda absence, *_: absence_state(absence)),
         *_columns(time, begun="from"),
         column("to", formatters.absence_end),
         *_columns(frame, place="#frame"),

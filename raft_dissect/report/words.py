@@ -9,6 +9,7 @@ from raft_dissect.values import STREAM_KINDS
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from raft_dissect.cluster.facts import Absence
     from raft_dissect.results.model import CaptureFacts
     from raft_dissect.values import Diagnostic
 
@@ -87,7 +88,7 @@ LEADER_UNKNOWN: dict[str, str] = {
     "dropped": "the capture dropped packets",
     "one_way": "the capture has only one direction of each connection",
 }
-ABSENCES: dict[str, str] = {
+_ABSENCES: dict[str, str] = {
     "down": "down: process not running",
     "gone": "unreachable: no TCP ACKs",
     "hung": "hung: TCP ACKs, no response",
@@ -182,3 +183,9 @@ def about_tls(ports: Sequence[int]) -> str:
         f"{where} TLS: to read it, run `sudo raft-dissect live --process auto` on a server, or pass --tls-keys FILE "
         "(see `raft-dissect explain tls`)"
     )
+
+
+def absence_state(absence: Absence) -> str:
+    """Describe a missing server. A firewall can close all connections too, so that alone proves no exit."""
+    is_closed = (absence.kind, absence.evidence) == ("down", "closed")
+    return "closed all its connections" if is_closed else _ABSENCES[absence.kind]

@@ -207,3 +207,10 @@ def test_a_stuck_connection_is_not_also_reported_as_intermittent_loss(tmp_path):
     found = run("health", write_inspected(tmp_path, host(1, process=process), LEADING)).out
     assert "keeps retransmitting" in found
     assert _LOSSY not in found
+
+
+def test_a_follower_that_keeps_losing_its_connections_is_named_and_not_said_to_have_stopped():
+    """At the leader. Every 3 s, `ss --kill` resets the connections of node1, which keeps running."""
+    capture = str(TEST_DATA / "services/connections-killed.pcapng.xz")
+    assert "server node1.lab.test lost all its connections 14 times" in run("health", capture).out
+    assert "process not running" not in run("report", capture).out

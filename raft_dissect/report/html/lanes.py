@@ -14,7 +14,7 @@ from raft_dissect.events.kinds import Restart
 from raft_dissect.report.findings import is_open, open_effects
 from raft_dissect.report.formatters import link_fault
 from raft_dissect.report.html.presence import merge_intervals
-from raft_dissect.report.words import ABSENCES, ELECTION_CAUSES, REASONS
+from raft_dissect.report.words import ELECTION_CAUSES, REASONS, absence_state
 from raft_dissect.util.units import NEVER_NS, duration
 
 if TYPE_CHECKING:
@@ -299,7 +299,7 @@ def _add_faults(made: Mapping[ServerName, Lane], facts: ClusterFacts, context: C
         until = absence.ended or absence.unwatched
         until_ns = last_ns if until is None else until.time_ns
         made[absence.server].missing.append(
-            Stretch(absence.begun.time_ns, until_ns, ABSENCES[absence.kind], absence.place)
+            Stretch(absence.begun.time_ns, until_ns, absence_state(absence), absence.place)
         )
     for fault in facts.link_faults:
         until_ns = last_ns if fault.ended is None else fault.ended.time_ns
