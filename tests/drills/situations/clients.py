@@ -88,7 +88,9 @@ class FullLeaderDisk(Storing):
         return [*super().node_options(host), _RENEWALS, "-snapshots=8"]
 
     def inflict(self) -> None:
+        """The first writes still fit into the blocks that are allocated."""
         storage.fill(self.data(self.victim))
+        clock.require("a failed write", lambda: not self.cluster.writes(self.victim)[-1].succeeded, 20)
 
     def confirm(self, fault: Fault) -> str:
         return _all_failed(self.cluster, fault.in_effect + 4)

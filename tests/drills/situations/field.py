@@ -223,9 +223,17 @@ class Distant(_Field):
 
     def inflict(self) -> None:
         faults.delay(self.cluster.network, self.victim)
+        self._measured = ""
+        self.repeat(self._measure, 2)
+
+    def _measure(self) -> None:
+        """The switch stops delaying when the captures end, and the kernel's average then falls within a second."""
+        self._measured = faults.longest_round_trip(self.cluster.network, self.leader, 0.1)
 
     def confirm(self, fault: Fault) -> str:
-        return f"{self._kept_working(fault)}; {faults.longest_round_trip(self.cluster.network, self.leader, 0.1)}"
+        if not self._measured:
+            raise OSError("the round-trip time stayed below 100 ms")
+        return f"{self._kept_working(fault)}; {self._measured}"
 
     @classmethod
     def is_evident(cls, scene: Scene, fault: Fault) -> bool:

@@ -41,9 +41,10 @@ def make_read_only(folder: Path) -> None:
 def fill(folder: Path) -> None:
     """Use up a `small_disk`, and the space that is preallocated in its segments, as on a copy-on-write file system."""
     for segment in folder.glob("open-*"):
-        used = _used_bytes(segment)
-        unused = used + _MARGIN if used else 0
-        subprocess.run(["fallocate", "--punch-hole", f"--offset={unused}", f"--length={_SIZE}", segment], check=True)
+        with suppress(FileNotFoundError), segment.open("r+b") as file:  # the server renames a segment that it closes
+            used = len(file.read().rstrip(b"\0"))
+            hole = f"--offset={used + _MARGIN if used else 0}", f"--length={_SIZE}"
+            subprocess.run(["fallocate", "--punch-hole", *hole, "/dev/stdin"], stdin=file, check=True)
     status = os.statvfs(folder)
     with (folder / "filler").open("wb") as filler, suppress(OSError):
         os.posix_fallocate(filler.fileno(), 0, status.f_bavail * status.f_frsize)
