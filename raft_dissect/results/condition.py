@@ -13,7 +13,7 @@ from raft_dissect.cluster.state.hosts import (
     voters_of,
 )
 from raft_dissect.cluster.state.leaderless import settled
-from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS, possible_successors
 from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
 from raft_dissect.cluster.thresholds import FAILING_NS, JUST_NOW_NS, WRITING_NS
 from raft_dissect.diagnosis.client_doubts import own_statements, stalled_clients
@@ -239,7 +239,7 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         causes = [note for note in findings if (note.severity, KINDS[note.kind].subject) != ("note", "writes")]
         hints = [step.text for step in _just_over(facts, findings)] if steps else clues(facts, causes)
         known = known._replace(remarks=tuple(hints))
-        warnings = [lost for view in facts.hosts if (lost := _probed_quorum(facts, view))]
+        warnings = [lost for view in facts.hosts if (lost := _probed_quorum(facts, view, found.members))]
         if steps and steps[0].is_direct and any(_is_waiting_voter(facts, view) for view in facts.hosts):
             warnings.append(Step("this member sees no leader", ""))
         return known._replace(
@@ -261,8 +261,16 @@ def _to_missing_voters(facts: ClusterFacts, members: Quorum) -> list[Step]:
     """Refer the user of a host's check to the other hosts. From here, a voter that cannot start just looks down."""
     inspected = {view.server for view in facts.hosts}
     names = sorted({absence.server for absence in members.missing} - inspected, key=str)
-    is_needed = inspected and names and members.lacking
-    return [Step("", f"run `sudo raft-dissect health` on {servers(names)} to see why")] if is_needed else []
+    if not (inspected and names and members.lacking):
+        return []
+    return [Step("", f"run `sudo raft-dissect health` on {servers(names)} to see why"), *_stale_roles(facts, members)]
+
+
+def _stale_roles(facts: ClusterFacts, members: Quorum) -> list[Step]:
+    """Warn that the stored roles may be outdated. A forced recovery from such a member would lose data."""
+    successors = () if facts.leaders else possible_successors(facts, members)
+    fault = "the others may have new voters if this member lost contact first"
+    return [Step(fault, f"run `health` on {servers(successors, 'or')} before any recovery")] if successors else []
 
 
 def _leader_since(facts: ClusterFacts, current: Leadership) -> Place | None:
@@ -334,7 +342,7 @@ def _is_waiting_voter(facts: ClusterFacts, view: HostView) -> bool:
     return has_faulty_peer and view.server in voters_of(facts) and view.own_probe == "responded"
 
 
-def _probed_quorum(facts: ClusterFacts, view: HostView) -> Step | None:
+def _probed_quorum(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | None:
     """Warn of a lost quorum that is not proven: Raft may outlive a stalled handshake, and stored roles may be stale."""
     if view.facts.is_reconfigured:
         return None  # the others have voters of their own
@@ -343,15 +351,21 @@ def _probed_quorum(facts: ClusterFacts, view: HostView) -> Step | None:
         failed = {name for name, probe in view.probes if probe.outcome in ("refused", "stalled")}
         failed |= {absence.server for absence in facts.absences if absence.kind == "hung" and absence.is_current}
         is_lost = voters and len(voters - failed) < majority(len(voters))
-        return Step("too few voters respond, so quorum is probably lost", "") if is_lost else None
+        return _too_few("voters", facts, members) if is_lost else None
     is_alone = all(name == view.server for name, _ in view.probes)
     if is_alone or view.facts.address_instead or has_responding_quorum(facts, view):
         return None
     if reaches_a_peer(view):
-        return Step("too few of its last known voters respond, so quorum is probably lost", "") if voters else None
+        return _too_few("of its last known voters", facts, members) if voters else None
     if lacks_address(facts, view):  # that explains the failed probes
         return None
     return Step("its host reaches no other member", "check its link and firewall, and then the others")
+
+
+def _too_few(voters: str, facts: ClusterFacts, members: Quorum) -> Step:
+    if stale := _stale_roles(facts, members):
+        return stale[0]._replace(fault=f"too few of its last known voters respond, but {stale[0].fault}")
+    return Step(f"too few {voters} respond, so quorum is probably lost", "")
 
 
 def _unsure(

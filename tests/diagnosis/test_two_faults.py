@@ -87,3 +87,19 @@ def test_a_member_that_is_cut_off_does_not_prove_a_lost_quorum_from_its_own_role
 def test_a_fault_of_the_own_host_does_not_hide_a_stopped_voter():
     """The firewall of node3 rejects the leader, and node2 has been stopped."""
     assert "server node2 refuses connections" in run("health", path("demoted-while-cut-off")).out
+
+
+@pytest.mark.parametrize(
+    ("name", "promoted"),
+    [
+        # Of five members, 5, 1 and 3 were killed 42 s apart, and 5 was started again. The leader is 4.
+        ("restarted-with-old-roles", "10.77.0.4"),
+        # Of four members, the firewall of 3 began to send resets 42 s before 1 hung. The voters 2 and 4 work.
+        ("demoted-while-cut-off.probed", "10.77.0.4"),
+    ],
+)
+def test_a_member_with_old_roles_refers_to_a_possible_new_voter_before_any_recovery(name, promoted):
+    line = run("health", path(name)).out
+    assert f"run `health` on server {promoted}" in line
+    assert "before any recovery" in line
+    assert "probably lost" not in line

@@ -13,7 +13,7 @@ from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.hosts import has_no_quorum, is_unreachable, sole_leader
 from raft_dissect.cluster.state.losses import is_lossy
 from raft_dissect.cluster.state.observer import observable
-from raft_dissect.cluster.state.quorum import quorum, shortages
+from raft_dissect.cluster.state.quorum import possible_successors, quorum, shortages
 from raft_dissect.cluster.state.visibility import is_refused_for_leader
 from raft_dissect.values import Place
 
@@ -286,7 +286,7 @@ def _may_be_replaced(facts: ClusterFacts, members: Quorum, gap: Leaderless) -> b
     """
     due_ns = gap.first.time_ns + facts.timing.campaign_ns
     had_time = gap.begins or any(absence.begun.time_ns > due_ns for absence in members.missing)
-    return had_time and not facts.still_missing.issuperset(members.others)
+    return had_time and bool(possible_successors(facts, members))
 
 
 def _addressed_all(facts: ClusterFacts, voters: set[ServerName], gap: Leaderless, evidence: Evidence) -> bool:

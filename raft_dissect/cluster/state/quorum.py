@@ -139,6 +139,17 @@ def _costs_a_vote(absence: Absence, facts: ClusterFacts) -> bool:
     return leader is None or facts.vantage in (None, leader.leader)
 
 
+def possible_successors(facts: ClusterFacts, members: Quorum) -> tuple[ServerName, ...]:
+    """Return the non-voters that may have been promoted while the observer was out of contact, and now have a leader.
+
+    That takes two running members besides the observer, because the products keep three voters.
+    """
+    failed = {name for view in facts.hosts for name, _ in view.probes if not view.responds(name)}
+    excluded = {facts.vantage, *(view.server for view in facts.hosts), *facts.still_missing, *failed}
+    running = {*members.voters, *members.others} - excluded
+    return tuple(name for name in members.others if name in running) if len(running) >= _PAIR else ()
+
+
 def quorum(facts: ClusterFacts, first: Place, last: Place | None = None) -> Quorum:
     """Return the voters as of `first`, including which of them were missing at any time from `first` to `last`."""
     roles = _roles(facts, first)
