@@ -1,0 +1,156 @@
+"""What the health line says when it can name no leader: the reason, and how certain a lost quorum is."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster.state.hosts import has_responding_quorum, lacks_address, reaches_a_peer, voters_of
+from raft_dissect.cluster.state.quorum import possible_successors
+from raft_dissect.cluster.thresholds import JUST_NOW_NS
+from raft_dissect.diagnosis.findings import Step
+from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
+from raft_dissect.diagnosis.next_step import receiving
+from raft_dissect.diagnosis.words import server, servers
+from raft_dissect.util.quorum import majority
+from raft_dissect.util.references import joined
+from raft_dissect.util.units import duration
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts, LeaderUnknownCause
+    from raft_dissect.cluster.facts.hosts import HostView
+    from raft_dissect.cluster.state.quorum import Quorum
+    from raft_dissect.diagnosis.findings import Finding
+
+LEADER_UNKNOWN: dict[LeaderUnknownCause, tuple[str, str]] = {
+    "one_sender": ("the capture has messages from only one server", "capture both directions"),
+    "unseen_leader": ("followers respond to a leader that is not in the capture", "capture both directions"),
+    "begun_midway": ("the capture shows no leader and no election", "capture for longer"),
+    "one_place": ("no leader is visible from this server, but the others may have one", "capture on another server"),
+    "voter_has_leader": ("a voter reports a leader, whose heartbeats are not in the capture", "capture at that voter"),
+    "dropped": ("the capture dropped packets", "give it more CPU time, or use `live` with a larger --ring-size"),
+    "one_way": ("the capture has only one direction of each connection", "capture both directions"),
+    "unreadable": ("the last leader's messages could not be read", "capture without gaps"),
+}
+"""Maps each cause of an unknown leader to a description, and to advice on capturing the leader's traffic."""
+
+
+def why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], steps: Sequence[Step]) -> tuple[str, str]:
+    """Return the most specific reason why no leader is visible, and the action. `steps` are the known faults."""
+    if steps and steps[0].is_direct:
+        return steps[0].fault, steps[0].action
+    isolated = next((finding for finding in findings if KINDS[finding.kind].isolates and is_ongoing(finding)), None)
+    detail = isolated.detail if isolated and KINDS[isolated.kind].subject == "peers" else ""
+    for view in facts.hosts:
+        if (step := receiving(view)) is not None:
+            return step.fault, step.action
+        if view.server is not None and view.is_spare:
+            spare = f"{server(view.server)} is a running spare, which receives no Raft traffic"
+            return joined(", and ", (spare, detail)), "run `health` on a voter"
+    if isolated is not None:
+        return joined(": ", (isolated.summary, detail)), isolated.action
+    if any(absence.evidence == "exited" and absence.unwatched for absence in facts.absences):
+        return "the watched process exited, and a restart would not show", "give --process the program's name"
+    if len(facts.hosts) == 1 and (step := _left_out(facts, facts.hosts[0]) or _unconnected(facts, facts.hosts[0])):
+        return step.fault, step.action
+    cause = facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"
+    if cause == "begun_midway" and (pause := leader_pause(facts, JUST_NOW_NS)):
+        return pause, "capture for longer"
+    if facts.hosts and cause in ("one_sender", "one_place", "unseen_leader"):  # our own capture has both directions
+        return LEADER_UNKNOWN["one_place"][0], "run `health` on the other voters"
+    is_unanswered = cause == "one_sender" and any(absence.evidence == "isolated" for absence in facts.absences)
+    return LEADER_UNKNOWN["one_place" if is_unanswered else cause]  # an absence means that responses would show
+
+
+def leader_pause(facts: ClusterFacts, least_ns: int) -> str:
+    """Describe a silence of the last leader, which gives its followers nothing to answer; empty if there is none."""
+    last = max(facts.leaders, key=lambda leadership: leadership.last, default=None)
+    silent_ns = facts.end.time_ns - last.last.time_ns if last and facts.end else 0
+    if last is None or silent_ns < least_ns:
+        return ""
+    return f"no heartbeat from the last leader ({server(last.leader)}) has been seen for {duration(silent_ns / 1e9)}"
+
+
+def _left_out(facts: ClusterFacts, view: HostView) -> Step | None:
+    """Describe the only candidate among running voters. Without a leader, the others would request votes too."""
+    candidates = {election.candidate for election in facts.elections}
+    if view.server is None or candidates != {view.server} or not has_responding_quorum(facts, view):
+        return None
+    if any(found.leader != view.server and found.last > facts.elections[-1].place for found in facts.unseen_leaders):
+        return None  # it has since responded to a leader, whose requests are unreadable
+    name = server(view.server)
+    return Step(
+        f"{name} requests votes and gets no heartbeats, although a majority of the voters responds to probes",
+        f"run `health` on another member, and check whether {name} is still a member; if so, "
+        "check the path's firewalls and MTU",
+    )
+
+
+def _unconnected(facts: ClusterFacts, view: HostView) -> Step | None:
+    """Describe a settled server that has no connection with a peer, and has received no message from one."""
+    process, peers = view.facts.process, [name for name, _ in facts.listed if name != view.server]
+    if view.server is None or process is None or process.peers or process.is_contacted or view.young_seconds:
+        return None
+    if not peers or any(map(facts.last_seen, peers)):
+        return None
+    return Step(
+        f"{server(view.server)} has no established connection with any other member",
+        "check its link, its firewall and its log, and run `health` on the other voters",
+    )
+
+
+def is_broken_voter(facts: ClusterFacts, view: HostView, findings: Sequence[Finding]) -> bool:
+    """Whether a host proves a fault of its own voter, while the other voters could have a leader."""
+    kinds = [KINDS[finding.kind] for finding in findings if view.server in finding.servers and not finding.ended]
+    is_broken = any(kind.is_direct for kind in kinds) and all(kind.subject != "outsider" for kind in kinds)
+    return is_broken and view.server in voters_of(facts) and has_responding_quorum(facts, view)
+
+
+def is_waiting_voter(facts: ClusterFacts, view: HostView) -> bool:
+    """Whether a running voter has a faulty peer. The peer's fault alone does not say that the leader is missing."""
+    peers = ((name, probe) for name, probe in view.probes if name != view.server)
+    has_faulty_peer = any(not view.responds(name) or probe.is_api_unavailable for name, probe in peers)
+    return has_faulty_peer and view.server in voters_of(facts) and view.own_probe == "responded"
+
+
+def to_missing_voters(facts: ClusterFacts, members: Quorum) -> list[Step]:
+    """Refer the user of a host's check to the other hosts. From here, a voter that cannot start just looks down."""
+    inspected = {view.server for view in facts.hosts}
+    names = sorted({absence.server for absence in members.missing} - inspected, key=str)
+    if not (inspected and names and members.lacking):
+        return []
+    return [Step("", f"run `sudo raft-dissect health` on {servers(names)} to see why"), *_stale_roles(facts, members)]
+
+
+def _stale_roles(facts: ClusterFacts, members: Quorum) -> list[Step]:
+    """Warn that the stored roles may be outdated. A forced recovery from such a member would lose data."""
+    successors = () if facts.leaders else possible_successors(facts, members)
+    fault = "the others may have new voters if this member lost contact first"
+    return [Step(fault, f"run `health` on {servers(successors, 'or')} before any recovery")] if successors else []
+
+
+def probed_quorum(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | None:
+    """Warn of a lost quorum that is not proven: Raft may outlive a stalled handshake, and stored roles may be stale."""
+    if view.facts.is_reconfigured:
+        return None  # the others have voters of their own
+    voters = {*voters_of(facts)}  # a joining server knows no roles
+    if not view.is_stopped:
+        failed = {name for name, probe in view.probes if probe.outcome in ("refused", "stalled")}
+        failed |= {absence.server for absence in facts.absences if absence.kind == "hung" and absence.is_current}
+        is_lost = voters and len(voters - failed) < majority(len(voters))
+        return _too_few("voters", facts, members) if is_lost else None
+    is_alone = all(name == view.server for name, _ in view.probes)
+    if is_alone or view.facts.address_instead or has_responding_quorum(facts, view):
+        return None
+    if reaches_a_peer(view):
+        return _too_few("of its last known voters", facts, members) if voters else None
+    if lacks_address(facts, view):  # that explains the failed probes
+        return None
+    return Step("its host reaches no other member", "check its link and firewall, and then the others")
+
+
+def _too_few(voters: str, facts: ClusterFacts, members: Quorum) -> Step:
+    if stale := _stale_roles(facts, members):
+        return stale[0]._replace(fault=f"too few of its last known voters respond, but {stale[0].fault}")
+    return Step(f"too few {voters} respond, so quorum is probably lost", "")
