@@ -134,12 +134,13 @@ def _network(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
 
 
 def _no_route(facts: ClusterFacts, view: HostView, name: ServerName) -> Finding:
-    """Describe missing routes. If they concern no voter, they affect only those members."""
+    """Describe missing routes. If they concern no voter, they affect only those members, unless the host is offline."""
     fault, action = "no route to", "check `ip route` and `ip link` on its host"
     peers, lacks_carrier, ended = view.missing_routes
     if lacks_carrier:
         fault, action = "no carrier on its link to", _CHECK_LINK
-    names = peers if {*peers}.isdisjoint(voters_of(facts)) else (name, *peers)
+    is_offline = lacks_carrier and len(peers) >= len(facts.listed) - 1
+    names = peers if {*peers}.isdisjoint(voters_of(facts)) and not is_offline else (name, *peers)
     text = Description(f"{server(name)} {'had' if ended else 'has'} {fault} {servers(peers)}")
     return Finding.of("warning", "no_route", text, Advice(action), names, (), ended)
 

@@ -214,3 +214,10 @@ def test_a_peer_that_refuses_connections_is_not_called_down_while_it_uses_an_old
     found = line("peer-firewall-resets")
     assert "node1 refuses connections" in found
     assert "firewall" in found
+
+
+def test_a_sole_voter_whose_cable_is_pulled_is_not_healthy():
+    """It leads two members, and its local clients still write."""
+    found = line("sole-voter-unplugged")
+    assert found.startswith("degraded: ")
+    assert "no carrier" in found
