@@ -89,9 +89,10 @@ _CHECKS = {
 def unexplained_delay(facts: ClusterFacts, findings: Sequence[Finding]) -> Step | None:
     """Describe writes that fail or are repeatedly slow. Another fault ends the check before they become a finding."""
     doubt, leadership = facts.write_doubt, facts.current_leader
-    if doubt is None or leadership is None or doubt.server or not (doubt.is_repeated or doubt.kind in _PERSISTENT):
+    if doubt is None or leadership is None or _is_delay_explained(facts, findings, leadership.leader):
         return None
-    if _is_delay_explained(facts, findings, leadership.leader):
+    is_lasting = not doubt.server and (doubt.is_repeated or doubt.kind in _PERSISTENT)
+    if not (is_lasting or _is_needed_voter_silent(facts, doubt)):
         return None
     step = write_doubt(facts, doubt, leadership.leader)
     return step._replace(fault=f"the leader responds, but {step.fault}")
@@ -100,9 +101,17 @@ def unexplained_delay(facts: ClusterFacts, findings: Sequence[Finding]) -> Step 
 def may_hide_fault(facts: ClusterFacts, findings: Sequence[Finding]) -> bool:
     """Whether writes wait or fail for a reason that no finding gives. A missing minority does not delay them."""
     doubt, leadership = facts.write_doubt, facts.current_leader
-    if doubt is None or leadership is None or doubt.kind not in ("slow", "unanswered", "failing", "locked"):
+    if doubt is None or leadership is None or _is_delay_explained(facts, findings, leadership.leader):
         return False
-    return not _is_delay_explained(facts, findings, leadership.leader)
+    return doubt.kind in ("slow", "unanswered", "failing", "locked") or _is_needed_voter_silent(facts, doubt)
+
+
+def _is_needed_voter_silent(facts: ClusterFacts, doubt: WriteDoubt) -> bool:
+    """Whether a voter paused its responses while no commit is possible without it."""
+    if doubt.kind != "silent" or doubt.server in facts.still_missing:
+        return False
+    members = health(facts).members
+    return doubt.server in members.voters and members.may_need(len(members.missing) + 1)
 
 
 def _is_delay_explained(facts: ClusterFacts, findings: Sequence[Finding], leader: ServerName) -> bool:

@@ -22,6 +22,8 @@ def path(name):
         ("down-and-pausing", "several recent writes stalled"),
         # Member 2 is killed, and the writes of member 3 fail with EIO.
         ("down-and-unwritable", "server 10.77.0.3 is not up to date"),
+        # Member 2 is killed, and a UDP flood fills the uplink of member 1.
+        ("down-and-saturated", "server 10.77.0.1 sent no response"),
     ],
 )
 def test_a_member_that_is_down_does_not_hide_the_trouble_of_the_other_follower(name, expected):
@@ -35,7 +37,10 @@ def test_no_client_is_blamed_for_the_lock_of_a_write_that_no_quorum_can_store():
     assert [found.severity for found in findings if found.kind == "locked_database"] == ["note"]
 
 
-@pytest.mark.parametrize(("name", "continues"), [("down-and-unwritable.early", True), ("down-and-unwritable", False)])
+@pytest.mark.parametrize(
+    ("name", "continues"),
+    [("down-and-unwritable.early", True), ("down-and-unwritable", False), ("down-and-saturated", True)],
+)
 def test_a_check_continues_until_it_knows_why_writes_fail(name, continues):
     report = analyze(path(name))
     assert may_have_second_fault(report, conditions(report)) == continues
