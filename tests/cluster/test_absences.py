@@ -506,3 +506,11 @@ def test_responses_to_a_leader_whose_requests_are_not_yet_readable_are_not_unans
     for time in range(0, 6000, 400):
         script.at(time).result(2, 1, 2, 1)
     assert missing(facts(beat(script, 6000, 12_000, 2), *opened(100))) == []
+
+
+def test_a_refusing_server_is_down_although_other_servers_on_its_host_keep_sending() -> None:
+    """Server 2 stopped before the capture. Server 3 runs on the same host, at another port."""
+    voters = change(2, {1: VOTER, 2: VOTER, 3: VOTER}, {3: "10.0.0.2:9002"})
+    script = Script().listen(3, 2, 9002).append(1, 3, 2, (1, 1), voters)
+    found = missing(facts(without_server_2(script, 100, 9000), *refused(*range(1000, 9000, 1000))))
+    assert [kind for _, kind, *_ in found] == ["down"]

@@ -267,8 +267,11 @@ class _Server:
 
         Inside TLS, such a connection is recognized as the server's own only after several messages.
         """
-        peers = (server.name for server in self._facts.servers if server.name != self._name and ended is None)
-        routes = [route for peer in peers for route in self._evidence.routes(peer, self._name)]
+        evidence, own = self._evidence, {*self._evidence.hosts(self._name)}
+        peers = [server.name for server in self._facts.servers if server.name != self._name]
+        if ended is not None or any(own.intersection(evidence.hosts(peer)) for peer in peers):
+            return False  # on a shared host, the connections may be those of another server
+        routes = [route for peer in peers for route in evidence.routes(peer, self._name)]
         after_ns = refusal.time_ns + thresholds.IN_FLIGHT_NS
         # An exit would have reset the connection, whichever side used it.
         is_used = any(
