@@ -31,7 +31,6 @@ _ABSENCES: dict[AbsenceKind, Step] = {
     "cut_off": Step("is cut off", "check the network and the firewalls on the path to it"),
     "unresponsive": Step("is unresponsive", "check its process and the network to it"),
 }
-_REFUSING = Step("refuses connections", "run `sudo raft-dissect health` there, and stop no other voter meanwhile")
 
 
 def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> tuple[Step, ...]:
@@ -50,7 +49,7 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
         else:
             uncovered = [absence for absence in health.members.missing if absence.server not in covered]
             steps += [_about_absence(facts, absence, ()) for absence in uncovered if absence.kind == "hung"]
-            steps += [_about(absence.server, _REFUSING) for absence in uncovered if absence.evidence == "refused"]
+            steps += _refusing([absence.server for absence in uncovered if absence.evidence == "refused"])
         return *steps, *map(_with_reason, aborts)
     members = health.members
     rest = members._replace(
@@ -64,6 +63,11 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
         or (not KINDS[finding.kind].is_direct and covered.isdisjoint(finding.servers[:1]))
     ]
     return *steps, *_inferred_steps(facts, health._replace(members=rest), others)
+
+
+def _refusing(names: Sequence[ServerName]) -> list[Step]:
+    action = "run `sudo raft-dissect health` there, and stop no other voter meanwhile"
+    return [Step(f"{servers(names)} {'refuse' if names[1:] else 'refuses'} connections", action)] if names else []
 
 
 def remarks(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> tuple[str, ...]:

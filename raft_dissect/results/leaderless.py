@@ -127,7 +127,9 @@ def _stale_roles(facts: ClusterFacts, members: Quorum) -> list[Step]:
     """Warn that the stored roles may be outdated. A forced recovery from such a member would lose data."""
     successors = () if facts.leaders else possible_successors(facts, members)
     fault = "the others may have new voters if this member lost contact first"
-    return [Step(fault, f"run `health` on {servers(successors, 'or')} before any recovery")] if successors else []
+    if not successors:
+        return []
+    return [Step(fault, f"before any recovery, check that `health` on {servers(successors, 'or')} finds no leader")]
 
 
 def probed_quorum(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | None:

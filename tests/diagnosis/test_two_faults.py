@@ -105,6 +105,12 @@ def test_a_fault_of_the_own_host_does_not_hide_a_stopped_voter():
 )
 def test_a_member_with_old_roles_refers_to_a_possible_new_voter_before_any_recovery(name, promoted):
     line = run("health", path(name)).out
-    assert f"run `health` on server {promoted}" in line
-    assert "before any recovery" in line
+    assert f"before any recovery, check that `health` on server {promoted}" in line
     assert "probably lost" not in line
+
+
+def test_an_unreachable_member_does_not_infer_a_lost_quorum_from_voters_that_may_have_been_replaced():
+    """At member 2 of six, whose port is redirected. 1 and 5 were killed later, 42 s apart. The voters 4 and 6 work."""
+    line = run("health", path("replaced-while-redirected")).out
+    assert line.startswith("unknown: ")
+    assert "servers fd77::1 and fd77::5 refuse connections" in line

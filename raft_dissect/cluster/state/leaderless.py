@@ -92,7 +92,7 @@ class _Periods:
     def judge(self, gap: Leaderless, doubt: LeaderUnknownCause | None) -> Leaderless | LeaderUnknownCause:
         """Return the period if it was leaderless, and otherwise the reason why that is unknown."""
         is_open = gap.ended_by == "capture_end"
-        if is_open and any(has_no_quorum(self._facts, view) for view in self._facts.hosts):
+        if is_open and any(self._proves_no_quorum(view, gap) for view in self._facts.hosts):
             return _since_sole_voter_stopped(self._facts, gap)
         if is_open and any(view.is_outsider or is_unreachable(self._facts, view) for view in self._facts.hosts):
             # A member that has never heard from a leader lists itself as a voter, although the others may not.
@@ -107,6 +107,13 @@ class _Periods:
         if not any(self._verdict(gap._replace(last=last)) for last in self._without_quorum(gap, doubt)):
             return doubt or "one_place"
         return _since_sole_voter_stopped(self._facts, gap) if is_open else gap
+
+    def _proves_no_quorum(self, view: HostView, gap: Leaderless) -> bool:
+        """Whether too few voters run. A host that no peer can reach may have missed their replacement."""
+        facts = self._facts
+        if not has_no_quorum(facts, view):
+            return False
+        return not (is_unreachable(facts, view) and _may_be_replaced(facts, quorum(facts, gap.last), gap))
 
     @cached_property
     def _shortages(self) -> list[Shortage]:
