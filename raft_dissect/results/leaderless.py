@@ -126,10 +126,10 @@ def to_missing_voters(facts: ClusterFacts, members: Quorum) -> list[Step]:
 def _stale_roles(facts: ClusterFacts, members: Quorum) -> list[Step]:
     """Warn that the stored roles may be outdated. A forced recovery from such a member would lose data."""
     successors = () if facts.leaders else possible_successors(facts, members)
-    fault = "the others may have new voters if this member lost contact first"
     if not successors:
         return []
-    return [Step(fault, f"before any recovery, check that `health` on {servers(successors, 'or')} finds no leader")]
+    action = f"before any recovery, check that `health` on {servers(successors, 'or')} says `no leader`"
+    return [Step("the others may have new voters if this member lost contact first", action)]
 
 
 def probed_quorum(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | None:
@@ -141,18 +141,19 @@ def probed_quorum(facts: ClusterFacts, view: HostView, members: Quorum) -> Step 
         failed = {name for name, probe in view.probes if probe.outcome in ("refused", "stalled")}
         failed |= {absence.server for absence in facts.absences if absence.kind == "hung" and absence.is_current}
         is_lost = voters and len(voters - failed) < majority(len(voters))
-        return _too_few("voters", facts, members) if is_lost else None
+        return _too_few(facts, members) if is_lost else None
     is_alone = all(name == view.server for name, _ in view.probes)
     if is_alone or view.facts.address_instead or has_responding_quorum(facts, view):
         return None
     if reaches_a_peer(view):
-        return _too_few("of its last known voters", facts, members) if voters else None
+        return _too_few(facts, members) if voters else None
     if lacks_address(facts, view):  # that explains the failed probes
         return None
     return Step("its host reaches no other member", "check its link and firewall, and then the others")
 
 
-def _too_few(voters: str, facts: ClusterFacts, members: Quorum) -> Step:
+def _too_few(facts: ClusterFacts, members: Quorum) -> Step:
+    fault = "too few of its last known voters respond"
     if stale := _stale_roles(facts, members):
-        return stale[0]._replace(fault=f"too few of its last known voters respond, but {stale[0].fault}")
-    return Step(f"too few {voters} respond, so quorum is probably lost", "")
+        return stale[0]._replace(fault=f"{fault}, but {stale[0].fault}")
+    return Step(f"{fault}, so quorum is probably lost", "")
