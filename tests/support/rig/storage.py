@@ -42,7 +42,7 @@ def fill(folder: Path) -> None:
     """Use up a `small_disk`, and the space that is preallocated in its segments, as on a copy-on-write file system."""
     for segment in folder.glob("open-*"):
         with suppress(FileNotFoundError), segment.open("r+b") as file:  # the server renames a segment that it closes
-            used = len(file.read().rstrip(b"\0"))
+            used = _used_bytes(segment)
             hole = f"--offset={used + _MARGIN if used else 0}", f"--length={_SIZE}"
             subprocess.run(["fallocate", "--punch-hole", *hole, "/dev/stdin"], stdin=file, check=True)
     status = os.statvfs(folder)
