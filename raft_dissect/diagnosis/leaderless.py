@@ -6,8 +6,8 @@ from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.intervals import between
-from raft_dissect.cluster.state.quorum import quorum, shortages
-from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
+from raft_dissect.cluster.state.quorum import possible_successors, quorum, shortages
+from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding, Step
 from raft_dissect.diagnosis.peers import describe
 from raft_dissect.diagnosis.words import (
     SAFE_RESTART,
@@ -254,7 +254,19 @@ def _no_quorum(facts: ClusterFacts, interval: Leaderless, _: Leadership | None) 
         return None
     needed = f"{members.needed} of the {len(members.voters)} {'voters' if members.is_known else 'servers'}"
     others = f", and {servers(members.others)} cannot vote" if members.others else ""
+    if is_ongoing and (doubt := outdated_roles(facts, members)):
+        warning = f"{capital(doubt.fault)}. {capital(doubt.action)}."
+        advice = Advice(advice.action, f"{warning} {advice.follow_up}".rstrip())
     return Cause(text, advice, names, f"A quorum needs {needed}{others}.")
+
+
+def outdated_roles(facts: ClusterFacts, members: Quorum) -> Step | None:
+    """Warn that a host's stored roles may be outdated. A forced recovery from such a member would lose data."""
+    successors = possible_successors(facts, members) if facts.hosts and not facts.leaders else ()
+    if not successors:
+        return None
+    action = f"before any recovery, check that `health` on {servers(successors, 'or')} says `no leader`"
+    return Step("the others may have new voters if this member lost contact first", action)
 
 
 def _advice(members: Quorum, *, is_ongoing: bool) -> Advice:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.hosts import has_responding_quorum, lacks_address, reaches_a_peer, voters_of
-from raft_dissect.cluster.state.quorum import possible_successors
 from raft_dissect.cluster.thresholds import JUST_NOW_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
+from raft_dissect.diagnosis.leaderless import outdated_roles
 from raft_dissect.diagnosis.next_step import receiving
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.util.quorum import majority
@@ -120,16 +120,8 @@ def to_missing_voters(facts: ClusterFacts, members: Quorum) -> list[Step]:
     names = sorted({absence.server for absence in members.missing} - inspected, key=str)
     if not (inspected and names and members.lacking):
         return []
-    return [Step("", f"run `sudo raft-dissect health` on {servers(names)} to see why"), *_stale_roles(facts, members)]
-
-
-def _stale_roles(facts: ClusterFacts, members: Quorum) -> list[Step]:
-    """Warn that the stored roles may be outdated. A forced recovery from such a member would lose data."""
-    successors = () if facts.leaders else possible_successors(facts, members)
-    if not successors:
-        return []
-    action = f"before any recovery, check that `health` on {servers(successors, 'or')} says `no leader`"
-    return [Step("the others may have new voters if this member lost contact first", action)]
+    referral = Step("", f"run `sudo raft-dissect health` on {servers(names)} to see why")
+    return [*filter(None, (referral, outdated_roles(facts, members)))]
 
 
 def probed_quorum(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | None:
@@ -154,6 +146,6 @@ def probed_quorum(facts: ClusterFacts, view: HostView, members: Quorum) -> Step 
 
 def _too_few(facts: ClusterFacts, members: Quorum) -> Step:
     fault = "too few of its last known voters respond"
-    if stale := _stale_roles(facts, members):
-        return stale[0]._replace(fault=f"{fault}, but {stale[0].fault}")
+    if doubt := outdated_roles(facts, members):
+        return doubt._replace(fault=f"{fault}, but {doubt.fault}")
     return Step(f"{fault}, so quorum is probably lost", "")

@@ -114,3 +114,8 @@ def test_an_unreachable_member_does_not_infer_a_lost_quorum_from_voters_that_may
     line = run("health", path("replaced-while-redirected")).out
     assert line.startswith("unknown: ")
     assert "servers fd77::1 and fd77::5 refuse connections" in line
+
+
+def test_the_report_of_a_member_with_old_roles_warns_before_a_recovery_too():
+    text = " ".join(run("report", path("restarted-with-old-roles")).out.split())
+    assert "Before any recovery, check that `health` on server 10.77.0.4" in text
