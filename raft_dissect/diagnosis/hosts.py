@@ -126,6 +126,11 @@ def _network(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
         text = Description(f"cannot connect to {servers(peers)}", "its host receives the responses, and drops them")
         advice = Advice("check that its own firewall admits the responses to its connections")
         yield _finding("outbound_rejected", name, text, advice)
+    elif peers := view.attempts.unresolved:
+        text = Description(
+            f"cannot connect to {servers(peers)}", "its host receives the neighbour replies, and drops them"
+        )
+        yield _finding("outbound_rejected", name, text, Advice("check that its own firewall admits ICMPv6 and ARP"))
     if view.without_port:
         peers = tuple(peer for peer in view.without_port if peer != name)
         text = Description(f"has no free ephemeral port to connect to {servers(peers) if peers else 'itself'}")

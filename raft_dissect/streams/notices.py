@@ -95,7 +95,7 @@ class Notices:
             at = offset + (data[offset] & 15) * 4
             self._icmp(data[offset + 12 : offset + 16], data[at:], place)
         elif ethertype == ETHERTYPE_IPV6 and data[offset + 6 : offset + 7] == bytes([_ICMPV6]):
-            self._icmpv6(data[offset + 8 : offset + 24], data[offset + 40 :], place)
+            self._icmpv6(data[offset + 8 : offset + 24], data[offset + 24 : offset + 40], data[offset + 40 :], place)
 
     def opened(self, packet: Packet, segment: Segment) -> None:
         """Learn MAC addresses from the first packet of a TCP connection, whose ARP reply may predate the capture."""
@@ -147,7 +147,7 @@ class Notices:
         operation = int.from_bytes(data[6:8], "big")
         self._claims(requester, data[8:14], place, is_unsolicited=operation == _REQUEST or requester == target)
         if operation == _REPLY or requester == target:
-            self._answers(host_text(requester), place)
+            self._answers(host_text(requester), host_text(target), place)
         elif operation == _REQUEST and any(requester):
             self._note_request(requester, target, place)
 
@@ -160,7 +160,7 @@ class Notices:
         mtu = int.from_bytes(data[6:8], "big") if kind == "too_big" else None
         self._error(kind, by, inner[12:16], inner[16:20], quoted, mtu, place)
 
-    def _icmpv6(self, by: bytes, data: bytes, place: Place) -> None:
+    def _icmpv6(self, by: bytes, to: bytes, data: bytes, place: Place) -> None:
         if len(data) < 24:
             return
         if data[0] == _SOLICITATION and data[24:26] == _OF_SOURCE and len(data) >= 32:
@@ -170,7 +170,7 @@ class Notices:
         if data[0] == _SOLICITATION and any(by):
             self._note_request(by, data[8:24], place)
         elif data[0] == _ADVERTISEMENT:
-            self._answers(host_text(data[8:24]), place)
+            self._answers(host_text(data[8:24]), host_text(to), place)
         elif data[0] in (1, 2) and len(data) >= 52 and data[14] == _TCP:
             kind: HostNoticeKind = "too_big" if data[0] == 2 else _IPV6_KINDS.get(data[1], "unreachable")
             mtu = int.from_bytes(data[4:8], "big") if kind == "too_big" else None
@@ -198,6 +198,7 @@ class Notices:
     def _note_request(self, by: bytes, address: bytes, place: Place) -> None:
         key = requester, target = host_text(by), host_text(address)
         self._observed.hardware.confirm(requester, place.time_ns)
+        self._observed.hardware.note_request(requester, target, place.time_ns)
         resolution = self._resolutions.get(key)
         if resolution is not None and place.time_ns - resolution.last.time_ns < _COPY_NS:
             return
@@ -220,7 +221,8 @@ class Notices:
                 HostNotice("unresolved", target, None, requester, requester, *times, None, before_ns or None)
             )
 
-    def _answers(self, host: str, place: Place) -> None:
+    def _answers(self, host: str, requester: str, place: Place) -> None:
+        self._observed.hardware.note_reply(requester, host, place.time_ns)
         self._observed.hardware.confirm(host, place.time_ns)
         for key in [key for key in self._resolutions if key[1] == host]:
             del self._resolutions[key]

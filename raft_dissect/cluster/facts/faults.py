@@ -115,6 +115,8 @@ class LinkFault(NamedTuple):
     """Whether established Raft connections kept working, so that only new connections failed."""
     is_selective: bool = False
     """Whether other connections between the two hosts worked meanwhile, which rules out a partition."""
+    is_unsent: bool = False
+    """Whether the sender's host lacked a route or a MAC address for the receiver, and either end may be at fault."""
 
     @property
     def proves_firewall(self) -> bool:

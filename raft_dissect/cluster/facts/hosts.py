@@ -55,11 +55,18 @@ class Attempts(NamedTuple):
     """Whether its host was still refusing one of `failing` when it was inspected. A listener itself never does."""
     other_mac: str | None = None
     """The MAC address to which packets for the server's address are sent, if its host sends from a different one."""
+    unresolved: tuple[ServerName, ...] = ()
+    """The peers whose ARP replies or neighbour advertisements arrive at the server's host, which ignores them."""
 
     @property
     def unsent(self) -> tuple[ServerName, ...]:
         """The peers for which the server's packets do not leave its host."""
         return tuple(dict.fromkeys((*self.rejected_locally, *self.dropped_locally)))
+
+    @property
+    def blocked_locally(self) -> frozenset[ServerName]:
+        """The peers that the server fails to reach because of its own host."""
+        return frozenset((*self.unsent, *self.ignored, *self.unresolved))
 
 
 class MissingRoutes(NamedTuple):

@@ -252,6 +252,12 @@ class Evidence:
         """Whether the former holder of an address sends unanswered neighbour requests for it."""
         return self.confirmed_ns(host) < self._observations.hardware.disowned_ns.get(host, 0)
 
+    def ignored_by(self, name: ServerName, since_ns: int) -> list[ServerName]:
+        """Return the servers and hosts whose neighbour replies have repeatedly had no effect on a server's host."""
+        hardware = self._observations.hardware
+        targets = (target for host in self.hosts(name) for target in hardware.ignored_by(host, since_ns))
+        return [peer for peer in dict.fromkeys(map(self.directory.on, targets)) if peer != name]
+
     def opened_from(self, host: str, evidence_kind: EvidenceKind, besides: ServerName | None = None) -> LifeSigns:
         """Like `at_port`, for the connections from one address to any port of the cluster, except that of `besides`."""
         routes = (clients[host] for listener, clients in self._ports if host in clients and listener != besides)

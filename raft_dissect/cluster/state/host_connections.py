@@ -35,6 +35,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     attempts = attempts._replace(
         rejected_locally=_rejected_locally(view, facts, evidence),
         dropped_locally=_dropped_locally(view, facts, evidence),
+        unresolved=_unresolved(view, facts, evidence),
     )
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
     # A host that drops or rejects its server's packets, or drops their responses, may do the same to its probes.
@@ -42,7 +43,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     own_doing |= {"refused", "rejected"} if attempts.rejected_locally else set()
     tested = ((name, probe) for name, probe in view.probes if probe.outcome not in own_doing)
     return view._replace(
-        probes=tuple((name, probe) for name, probe in tested if name not in attempts.unsent),
+        probes=tuple((name, probe) for name, probe in tested if name not in (*attempts.unsent, *attempts.unresolved)),
         attempts=attempts,
         transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name in _unanswering(evidence, inspected) if name != view.server),
@@ -102,7 +103,7 @@ def _rejected_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) -
 
 def _dropped_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:
     """Return the peers to whose port the kernel fails to send. A new connection shows that this is over."""
-    own, since_ns = view.server, evidence.end.time_ns - RECENT_NS
+    own = view.server
     if own is None or view.facts.has_address is False:
         return ()
     # Clients soon abandon an attempt to connect, so one inspection may find none.
@@ -112,8 +113,23 @@ def _dropped_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) ->
         for name, member in facts.listed
         if any((canonical(host), split(member.address)[1]) in unsent for host in member.hosts)
         if name not in (own, *view.missing_routes.peers, *view.misled, *dict(view.slow_peers))
-        if not (view.responds(name) or evidence.at_port(name, "accepted", own).first_from(since_ns))
+        if not (view.responds(name) or _was_reached(name, own, evidence))
     )
+
+
+def _unresolved(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:
+    """Return the unreachable peers whose neighbour replies arrive. Link monitoring also repeats its requests."""
+    if view.server is None:
+        return ()
+    since_ns = evidence.end.time_ns - RECENT_NS
+    failed = {name for name, probe in view.probes if probe.outcome == "unreachable"}
+    failed |= {lost.receiver for lost in facts.unreached if lost.sender == view.server and lost.kind == "unreachable"}
+    ignored = (name for name in evidence.ignored_by(view.server, since_ns) if name in failed)
+    return tuple(name for name in ignored if not (view.responds(name) or _was_reached(name, view.server, evidence)))
+
+
+def _was_reached(name: ServerName, own: ServerName, evidence: Evidence) -> bool:
+    return evidence.at_port(name, "accepted", own).first_from(evidence.end.time_ns - RECENT_NS) is not None
 
 
 def _refuses_another_source(name: ServerName, own: ServerName, evidence: Evidence) -> bool:

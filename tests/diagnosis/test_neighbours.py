@@ -1,0 +1,50 @@
+"""A host that does not receive ARP replies or neighbour advertisements. The captures are from `health --write`."""
+
+import pytest
+
+from raft_dissect.api import analyze
+from raft_dissect.observed.hardware import HardwareAddresses
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+SECOND = 1_000_000_000
+
+
+def path(name):
+    return str(TEST_DATA / f"services/{name}.pcapng.xz")
+
+
+def test_a_host_that_drops_neighbour_advertisements_names_its_own_firewall():
+    """The INPUT chain of node2 admits only established connections and the cluster's port."""
+    line = run("health", path("drops-icmpv6")).out
+    assert "check that its own firewall admits ICMPv6" in line
+    report = " ".join(run("report", path("drops-icmpv6")).out.split())
+    assert "Open the port of server node1" not in report
+
+
+def test_the_requests_of_a_host_that_receives_nothing_do_not_make_their_target_unreachable():
+    """Stand-by fd77::1 drops ICMPv6. The follower fd77::4 sees it solicit the leader and the healthy fd77::2."""
+    assert not any("fd77::2" in finding.servers for finding in analyze(path("peer-drops-icmpv6")).findings)
+
+
+def test_overheard_requests_do_not_point_at_the_firewall_of_their_target():
+    """10.77.0.3 drops ARP. The leader sees it ask for the healthy 10.77.0.1."""
+    line = run("health", path("peer-drops-arp")).out
+    assert "firewall at server 10.77.0.1" not in line
+    assert "check the link and the routes of server 10.77.0.3" in line
+
+
+@pytest.mark.parametrize(
+    ("requests", "ignored"),
+    [
+        ((1, 2, 3), ["b"]),  # RFC 4861, section 10: three solicitations, one second apart
+        ((1, 2), []),  # a single lost reply
+        ((1, 31, 61), []),  # each reply lasted for the default reachable time
+    ],
+)
+def test_only_promptly_repeated_requests_show_that_the_replies_are_lost(requests, ignored):
+    hardware = HardwareAddresses()
+    for second in requests:
+        hardware.note_request("a", "b", second * SECOND)
+        hardware.note_reply("a", "b", second * SECOND + 1000)
+    assert hardware.ignored_by("a", 0) == ignored
