@@ -119,3 +119,12 @@ def test_an_unreachable_member_does_not_infer_a_lost_quorum_from_voters_that_may
 def test_the_report_of_a_member_with_old_roles_warns_before_a_recovery_too():
     text = " ".join(run("report", path("restarted-with-old-roles")).out.split())
     assert "Before any recovery, check that `health` on server 10.77.0.4" in text
+
+
+def test_a_peer_that_seeks_a_vanished_host_does_not_put_the_leader_in_doubt():
+    """Of five members, stand-by 3 cannot open connections, and 2 has lost its link. Two voters follow leader 1."""
+    findings = analyze(path("muted-standby-and-vanished")).root_causes
+    assert [finding.kind for finding in findings if finding.severity != "note"] == [
+        "server_gone",
+        "server_unresponsive",
+    ]

@@ -84,12 +84,16 @@ def _from_silence(
     yield [episode for episode in unreached if episode.attempts]
     yield [episode for episode in on_links if episode.server == name]
     unanswered = (found for found in silent(facts, name, evidence, since_ns) if not _is_retransmitting(found, facts))
+    # The failure to reach a vanished third host says nothing about the responses to the capture point.
+    relevant = [
+        outage for outage in outages if outage.is_up or facts.vantage in (None, *outage[:2]) or outage.receiver == name
+    ]
     # A failed attempt that shows no outcome for any layer explains no more than a missing response.
     yield [
         *(episode for episode in unreached if not episode.attempts),
         *displaced(facts, name),
         *_at_doubtful_address(name, outages, facts.rebindings, evidence),
-        *(kept for found in unanswered if (kept := _with_delivery(found, outages, facts, evidence))),
+        *(kept for found in unanswered if (kept := _with_delivery(found, relevant, facts, evidence))),
     ]
 
 
