@@ -89,13 +89,27 @@ _CHECKS = {
 def unexplained_delay(facts: ClusterFacts, findings: Sequence[Finding]) -> Step | None:
     """Describe writes that fail or are repeatedly slow. Another fault ends the check before they become a finding."""
     doubt, leadership = facts.write_doubt, facts.current_leader
-    if doubt is None or leadership is None or _is_delay_explained(facts, findings, leadership.leader):
+    if doubt is None or leadership is None:
         return None
     is_lasting = not doubt.server and (doubt.is_repeated or doubt.kind in _PERSISTENT)
-    if not (is_lasting or _is_needed_voter_silent(facts, doubt)):
-        return None
+    is_notable = is_lasting or _is_needed_voter_silent(facts, doubt)
     step = write_doubt(facts, doubt, leadership.leader)
+    if _has_stopped_writing(facts, doubt, findings, leadership.leader):
+        step = step._replace(action=f"if that outlasts the other fault, {step.action}")
+    elif not is_notable or _is_delay_explained(facts, findings, leadership.leader):
+        return None
     return step._replace(fault=f"the leader responds, but {step.fault}")
+
+
+def _has_stopped_writing(
+    facts: ClusterFacts, doubt: WriteDoubt, findings: Sequence[Finding], leader: ServerName
+) -> bool:
+    """Whether the leader stores nothing although it has a quorum. Its clients may wait for a faulty third member."""
+    involved = {leader, *(view.server for view in facts.hosts)}
+    faults = (finding for finding in findings if finding.severity != "note" and not finding.ended)
+    is_explained = any(KINDS[fault.kind].subject == "writes" or involved & {*fault.servers[:1]} for fault in faults)
+    members = health(facts).members
+    return doubt.kind == "idle" and not (is_explained or members.lacking or members.needs_lagging)
 
 
 def may_hide_fault(facts: ClusterFacts, findings: Sequence[Finding]) -> bool:

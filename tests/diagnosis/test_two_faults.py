@@ -128,3 +128,10 @@ def test_a_peer_that_seeks_a_vanished_host_does_not_put_the_leader_in_doubt():
         "server_gone",
         "server_unresponsive",
     ]
+
+
+def test_a_firewall_at_a_follower_does_not_hide_that_lxd_has_stopped_writing():
+    """The file size limit of the leader is one byte, and node6 rejects the leader's packets."""
+    line = run("health", path("banned-and-not-writing")).out
+    assert "server node6 is behind a firewall" in line
+    assert "its log has not been written" in line
