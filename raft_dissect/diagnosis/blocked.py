@@ -232,14 +232,14 @@ def _mtu(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Desc
 def _blocked(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:
     fault, unacknowledged = faults[0], f"{span.verb('were not', 'have not been')} acknowledged {span.text}"
     if all(fault.is_unsent for fault in faults):
-        senders = servers([*dict.fromkeys(fault.sender for fault in faults)])
+        ends = servers([*dict.fromkeys(fault.sender for fault in faults), fault.receiver], "or")
         return (
             "lost_one_way",
             Description(
                 f"packets {link} {span.verb('could not be sent', 'have not been sent')} {span.text}",
                 f"there {span.verb('was', 'is')} no route or MAC address for them",
             ),
-            Advice(f"check the link and the routes of {senders}, and whether a firewall drops ARP or ICMPv6"),
+            Advice(f"check whether {ends} drops ARP or ICMPv6, and the routes and the link between them"),
         )
     if all((fault.size or 0) >= LARGE_SEGMENT for fault in faults):
         return (

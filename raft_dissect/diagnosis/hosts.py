@@ -130,7 +130,10 @@ def _network(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
         text = Description(
             f"cannot connect to {servers(peers)}", "its host receives the neighbour replies, and drops them"
         )
-        yield _finding("outbound_rejected", name, text, Advice("check that its own firewall admits ICMPv6 and ARP"))
+        advice = Advice(
+            "check that its own firewall admits ICMPv6 and ARP, and that its address is not on a bridge port"
+        )
+        yield _finding("outbound_rejected", name, text, advice)
     if view.without_port:
         peers = tuple(peer for peer in view.without_port if peer != name)
         text = Description(f"has no free ephemeral port to connect to {servers(peers) if peers else 'itself'}")

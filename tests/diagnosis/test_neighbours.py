@@ -31,7 +31,7 @@ def test_overheard_requests_do_not_point_at_the_firewall_of_their_target():
     """10.77.0.3 drops ARP. The leader sees it ask for the healthy 10.77.0.1."""
     line = run("health", path("peer-drops-arp")).out
     assert "firewall at server 10.77.0.1" not in line
-    assert "check the link and the routes of server 10.77.0.3" in line
+    assert "check whether server 10.77.0.3 or 10.77.0.1 drops ARP" in line
 
 
 @pytest.mark.parametrize(
@@ -48,3 +48,9 @@ def test_only_promptly_repeated_requests_show_that_the_replies_are_lost(requests
         hardware.note_request("a", "b", second * SECOND)
         hardware.note_reply("a", "b", second * SECOND + 1000)
     assert hardware.ignored_by("a", 0) == ignored
+
+
+def test_unanswered_requests_for_a_running_host_leave_open_which_end_is_at_fault():
+    """10.77.0.2 sends no ARP packet. A follower sees the healthy leader, 10.77.0.4, ask for it."""
+    (finding,) = (found for found in analyze(path("peer-sends-no-arp")).findings if found.kind == "lost_one_way")
+    assert "whether server 10.77.0.4 or 10.77.0.2 drops ARP" in finding.advice
