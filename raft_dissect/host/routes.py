@@ -32,13 +32,15 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
     own_devices = {*map(routes.device_of, own_hosts)}
     own_links = [link for link in links if link.ifindex in own_devices]
     facts = _with_neighbours(facts, neighbours, [link.mac for link in own_links])
+    on_link = {canonical(entry.host) for entry in neighbours if any(entry.mac)}  # these need no gateway
     unrouted, diverted, gateways = {}, [], []
     for member in facts.members:
         hosts = [canonical(host) for host in ip_addresses(member) if "%" not in host]
         found = [route for host in hosts for source in (None, *own_hosts) if (route := routes.route(host, source))]
         if hosts and all(route.ifindex in dead and not route.is_local for route in found):
             unrouted[member.address] = bool(found)
-        if found and not any(route.is_local or route.gateway or route.ifindex in own_devices for route in found):
+        is_routed = on_link.isdisjoint(hosts) and any(route.gateway for route in found)
+        if found and not (is_routed or any(route.is_local or route.ifindex in own_devices for route in found)):
             diverted.append(member.address)
         gateways += [route.gateway for route in found if route.gateway]
     return facts._replace(

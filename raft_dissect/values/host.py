@@ -259,7 +259,10 @@ class HostFacts(NamedTuple):
     address_instead: str | None = None
     """Another member's address that leads to this host, while that of `own` does not."""
     diverted: tuple[str, ...] = ()
-    """The addresses of the members that the host takes for neighbours on a link that lacks the address of `own`."""
+    """The addresses of the members that the host sends to on a link that lacks the address of `own`.
+
+    A route through a gateway counts only for a member that is also a neighbour.
+    """
     static_neighbours: tuple[str, ...] = ()
     """The addresses of the members for which the host has a permanent ARP or IPv6 neighbour entry."""
     sharing_mac: tuple[str, ...] = ()
