@@ -135,3 +135,11 @@ def test_a_firewall_at_a_follower_does_not_hide_that_lxd_has_stopped_writing():
     line = run("health", path("banned-and-not-writing")).out
     assert "server node6 is behind a firewall" in line
     assert "its log has not been written" in line
+
+
+def test_a_host_that_drops_packets_does_not_take_its_stalled_probes_for_two_hung_peers():
+    """The follower 10.77.0.2 drops inbound packets of 600 bytes or more, including those of TLS handshakes."""
+    line = run("health", path("drops-long-packets")).out
+    assert "check the firewall of its host" in line
+    assert "does not respond" not in line
+    assert "quorum is probably lost" not in line

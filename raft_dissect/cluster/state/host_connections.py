@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import Observations
+    from raft_dissect.values.host import Probe
 
 _ATTEMPTS = ("unanswered", "unacknowledged", "rejected", "refused", "unresolved")
 _SHORT_NS = 3 * SECOND_NS
@@ -38,12 +39,8 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
         unresolved=_unresolved(view, facts, evidence),
     )
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
-    # A host that drops or rejects its server's packets, or drops their responses, may do the same to its probes.
-    own_doing = {"timeout"} if attempts.ignored or attempts.dropped_locally else set()
-    own_doing |= {"refused", "rejected"} if attempts.rejected_locally else set()
-    tested = ((name, probe) for name, probe in view.probes if probe.outcome not in own_doing)
     return view._replace(
-        probes=tuple((name, probe) for name, probe in tested if name not in (*attempts.unsent, *attempts.unresolved)),
+        probes=_conclusive_probes(view, attempts),
         attempts=attempts,
         transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name in _unanswering(evidence, inspected) if name != view.server),
@@ -56,6 +53,19 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
             and evidence.directory.at(str(connection.server)) not in (None, view.server)
         ),
         unacknowledging=tuple(dict.fromkeys(name for at, name in _peers(view, facts.listed).items() if at in stuck)),
+    )
+
+
+def _conclusive_probes(view: HostView, attempts: Attempts) -> tuple[tuple[ServerName, Probe], ...]:
+    """Omit the failures that the host may have caused. What it does to its server's packets, it may do to probes."""
+    own_doing = {"timeout"} if attempts.ignored or attempts.dropped_locally else set()
+    own_doing |= {"refused", "rejected"} if attempts.rejected_locally else set()
+    of_peers = [probe.outcome for name, probe in view.probes if name != view.server]
+    is_dropping = attempts.failing and not attempts.is_resetting and view.own_probe == "responded"
+    own_doing |= {"stalled"} if is_dropping and len(of_peers) > 1 and {*of_peers} == {"stalled"} else set()
+    untested = *attempts.unsent, *attempts.unresolved
+    return tuple(
+        (name, probe) for name, probe in view.probes if probe.outcome not in own_doing and name not in untested
     )
 
 
