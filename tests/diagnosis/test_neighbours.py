@@ -54,3 +54,8 @@ def test_unanswered_requests_for_a_running_host_leave_open_which_end_is_at_fault
     """10.77.0.2 sends no ARP packet. A follower sees the healthy leader, 10.77.0.4, ask for it."""
     (finding,) = (found for found in analyze(path("peer-sends-no-arp")).findings if found.kind == "lost_one_way")
     assert "whether server 10.77.0.4 or 10.77.0.2 drops ARP" in finding.advice
+
+
+def test_a_follower_that_monitors_its_link_with_arp_does_not_degrade_the_cluster():
+    """10.77.0.3 broadcasts a request for each peer every second, as a bond with `arp_ip_target` does."""
+    assert run("health", path("peer-monitors-by-arp")).out.startswith("healthy")

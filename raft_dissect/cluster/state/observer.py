@@ -17,13 +17,14 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.network.loss_rates import may_be_own_loss
 from raft_dissect.cluster.state.causes import STOPPED, attempts, verdict
 from raft_dissect.cluster.state.hosts import is_unreachable, singled_out
+from raft_dissect.cluster.state.overheard import without_overheard
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, Election, Rebinding, ServerName, Silence, Unreached
+    from raft_dissect.cluster.facts import ClusterFacts, Election, Rebinding, ServerName, Silence
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.causes import Episode
     from raft_dissect.cluster.state.links import Outage
@@ -106,9 +107,7 @@ def observable_attempts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts
     """Return the facts without the attempts that their own host blocked, or whose responses the capture may lack."""
     if local := {name for view in facts.hosts for name in view.attempts.blocked_locally}:
         facts = facts._replace(unreached=tuple(lost for lost in facts.unreached if lost.receiver not in local))
-    facts = facts._replace(
-        unreached=tuple(lost for lost in facts.unreached if not _may_miss_replies(lost, facts, evidence))
-    )
+    facts = facts._replace(unreached=without_overheard(facts, evidence))
     if facts.silences and not facts.estimated:
         facts = facts._replace(silences=tuple(s for s in facts.silences if not _awaits_reassembly(s, facts, evidence)))
     tried = {silence.follower for silence in facts.silences} | {failure.receiver for failure in facts.unreached}
@@ -120,26 +119,6 @@ def observable_attempts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts
             ),
         )
     return _without_dropped(facts, evidence) if evidence.has_drops else facts
-
-
-def _may_miss_replies(lost: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether the fault behind another host's unanswered neighbour requests may be that host's own.
-
-    The requests are broadcast, but the replies are not. A host that receives nothing therefore repeats them too.
-    """
-    if lost.kind != "unresolved" or lost.alive or facts.vantage in (None, lost.sender) or lost.sender == lost.receiver:
-        return False
-    since_ns = lost.place.time_ns - thresholds.RETRY_NS
-    others = [
-        other
-        for other in facts.unreached
-        if other != lost and other.last.time_ns >= since_ns and other.place <= lost.last
-    ]
-    is_unproven = any(other.sender == lost.sender and other.kind == "unresolved" and other.alive for other in others)
-    if is_unproven or evidence.ignored_by(lost.sender, since_ns):
-        return True
-    is_confirmed = any(other.receiver == lost.receiver for other in others)
-    return not is_confirmed and not evidence.packets(lost.sender).first_from(since_ns)
 
 
 def _awaits_reassembly(silence: Silence, facts: ClusterFacts, evidence: Evidence) -> bool:
