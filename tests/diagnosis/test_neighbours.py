@@ -59,3 +59,7 @@ def test_unanswered_requests_for_a_running_host_leave_open_which_end_is_at_fault
 def test_a_follower_that_monitors_its_link_with_arp_does_not_degrade_the_cluster():
     """10.77.0.3 broadcasts a request for each peer every second, as a bond with `arp_ip_target` does."""
     assert run("health", path("peer-monitors-by-arp")).out.startswith("healthy")
+
+
+def test_another_follower_cannot_tell_link_monitoring_from_a_fault():
+    assert "no fault found" in run("health", path("peer-monitors-by-arp.follower")).out

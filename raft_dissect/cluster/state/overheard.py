@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.thresholds import RETRY_NS
 
 if TYPE_CHECKING:
-    from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
+    from raft_dissect.cluster.facts import ClusterFacts, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
 
 
@@ -23,16 +23,21 @@ def _is_inconclusive(lost: Unreached, facts: ClusterFacts, evidence: Evidence) -
     if lost.kind != "unresolved" or facts.vantage is None or lost.sender in (facts.vantage, lost.receiver):
         return False
     if evidence.ignored_by(lost.sender, lost.place.time_ns - RETRY_NS):
-        return not lost.alive or _reaches(lost, facts.vantage, facts, evidence)
+        return not lost.alive or _may_be_monitoring(lost, facts, evidence)
     return not lost.alive and _may_miss_replies(lost, facts, evidence)
 
 
-def _reaches(lost: Unreached, observer: ServerName, facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether a requester kept working with the observer, and so repeats its requests only to monitor its link."""
-    messages = evidence.raft_from(lost.sender, observer)
-    is_sending = messages.sustained_from(lost.place.time_ns, evidence.timing.pause_ns) is not None
-    is_recent = messages.first_from(lost.last.time_ns - evidence.timing.pause_ns) is not None
-    return (is_sending and is_recent) or any(view.responds(lost.sender) for view in facts.hosts)
+def _may_be_monitoring(lost: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether nothing else is wrong with a requester that repeats even the requests that were answered."""
+    name, leadership = lost.sender, facts.acting_leader(lost.last.time_ns)
+    if evidence.raft_from(name).first_from(lost.last.time_ns - evidence.timing.pause_ns):
+        return True
+    if outcomes := {probe.outcome for view in facts.hosts for probed, probe in view.probes if probed == name}:
+        return outcomes == {"responded"}
+    is_failing = any(
+        other.receiver == name or (other.sender == name and other.kind != lost.kind) for other in facts.unreached
+    )
+    return not is_failing and leadership is not None and leadership.leader != facts.vantage
 
 
 def _may_miss_replies(lost: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
