@@ -11,8 +11,6 @@ if TYPE_CHECKING:
 
 _MAX_HOSTS = 4096
 _MAX_CLAIMS = 64
-_REPEATED_NS = range(500_000_000, 3_000_000_000)
-"""The time from a neighbour reply to the next request, if the reply was lost. A received one lasts for 15 s or more."""
 
 
 class Claim(NamedTuple):
@@ -36,34 +34,6 @@ class HardwareAddresses:
         """When a host last showed by a SYN, ARP or neighbour discovery that it has each address."""
         self.disowned_ns: dict[str, int] = {}
         """When the last holder of each address sent a neighbour request for it, and so no longer had it."""
-        self._replied_ns: dict[tuple[str, str], int] = {}
-        self._pending_ns: dict[tuple[str, str], tuple[int, int]] = {}
-        """By requester and target: the first and the last request since the last reply."""
-        self._ignored_ns: dict[tuple[str, str], tuple[int, int]] = {}
-        """By requester and target: the last two replies after which the request was repeated."""
-
-    def note_reply(self, requester: str, target: str, time_ns: int) -> None:
-        """Record the reply to a neighbour request."""
-        self._pending_ns.pop((requester, target), None)
-        put(self._replied_ns, (requester, target), time_ns, _MAX_HOSTS)
-
-    def note_request(self, requester: str, target: str, time_ns: int) -> None:
-        """Record a neighbour request."""
-        key = requester, target
-        put(self._pending_ns, key, (self._pending_ns.get(key, (time_ns, 0))[0], time_ns), _MAX_HOSTS)
-        if key in self._replied_ns and time_ns - self._replied_ns[key] in _REPEATED_NS:
-            previous_ns = self._ignored_ns.get(key, (0, 0))[1]
-            put(self._ignored_ns, key, (previous_ns, self._replied_ns.pop(key)), _MAX_HOSTS)
-
-    def is_unanswered(self, requester: str, target: str, since_ns: int) -> bool:
-        """Whether a host has repeated a request since `since_ns`, to which no reply was captured."""
-        first_ns, last_ns = self._pending_ns.get((requester, target), (0, 0))
-        return last_ns >= since_ns and last_ns - first_ns >= _REPEATED_NS.start
-
-    def ignored_by(self, requester: str, since_ns: int) -> list[str]:
-        """Return the addresses that a host kept requesting since `since_ns`, although they replied."""
-        pairs = (pair for pair, (earlier_ns, _) in self._ignored_ns.items() if earlier_ns >= max(since_ns, 1))
-        return [target for source, target in pairs if source == requester]
 
     def note_unanswered(self, requester: str, target: str, time_ns: int) -> None:
         """Record a neighbour request that went unanswered."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeVar
 from raft_dissect.observed.activity import PAUSE_NS, Activity, ExpectedHeartbeats, Timeline
 from raft_dissect.observed.client_activity import ClientActivity
 from raft_dissect.observed.hardware import HardwareAddresses
+from raft_dissect.observed.neighbours import NeighbourRequests
 from raft_dissect.util.addresses import split
 from raft_dissect.util.percentiles import Histogram
 from raft_dissect.util.units import NEVER_NS
@@ -457,6 +458,7 @@ class Observations:
     def __init__(self) -> None:
         self.hosts: dict[str, Activity] = {}
         """The periods in which each host sent TCP packets, counting only packets captured on an interface."""
+        self.neighbours = NeighbourRequests()
         self.hardware = HardwareAddresses()
         """The MAC addresses to which packets for each host are sent."""
         self.sources = HardwareAddresses()

@@ -198,7 +198,7 @@ class Notices:
     def _note_request(self, by: bytes, address: bytes, place: Place) -> None:
         key = requester, target = host_text(by), host_text(address)
         self._observed.hardware.confirm(requester, place.time_ns)
-        self._observed.hardware.note_request(requester, target, place.time_ns)
+        self._observed.neighbours.note_request(requester, target, place.time_ns)
         resolution = self._resolutions.get(key)
         if resolution is not None and place.time_ns - resolution.last.time_ns < _COPY_NS:
             return
@@ -222,7 +222,7 @@ class Notices:
             )
 
     def _answers(self, host: str, requester: str, place: Place) -> None:
-        self._observed.hardware.note_reply(requester, host, place.time_ns)
+        self._observed.neighbours.note_reply(requester, host, place.time_ns)
         self._observed.hardware.confirm(host, place.time_ns)
         for key in [key for key in self._resolutions if key[1] == host]:
             del self._resolutions[key]

@@ -3,7 +3,7 @@
 import pytest
 
 from raft_dissect.api import analyze
-from raft_dissect.observed.hardware import HardwareAddresses
+from raft_dissect.observed.neighbours import NeighbourRequests
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
@@ -43,11 +43,11 @@ def test_overheard_requests_do_not_point_at_the_firewall_of_their_target():
     ],
 )
 def test_only_promptly_repeated_requests_show_that_the_replies_are_lost(requests, ignored):
-    hardware = HardwareAddresses()
+    neighbours = NeighbourRequests()
     for second in requests:
-        hardware.note_request("a", "b", second * SECOND)
-        hardware.note_reply("a", "b", second * SECOND + 1000)
-    assert hardware.ignored_by("a", 0) == ignored
+        neighbours.note_request("a", "b", second * SECOND)
+        neighbours.note_reply("a", "b", second * SECOND + 1000)
+    assert neighbours.ignored_by("a", 0) == ignored
 
 
 def test_unanswered_requests_for_a_running_host_leave_open_which_end_is_at_fault():

@@ -254,8 +254,8 @@ class Evidence:
 
     def ignored_by(self, name: ServerName, since_ns: int) -> list[ServerName]:
         """Return the servers and hosts whose neighbour replies have repeatedly had no effect on a server's host."""
-        hardware = self._observations.hardware
-        targets = (target for host in self.hosts(name) for target in hardware.ignored_by(host, since_ns))
+        requests = self._observations.neighbours
+        targets = (target for host in self.hosts(name) for target in requests.ignored_by(host, since_ns))
         return [peer for peer in dict.fromkeys(map(self.directory.on, targets)) if peer != name]
 
     def opened_from(self, host: str, evidence_kind: EvidenceKind, besides: ServerName | None = None) -> LifeSigns:

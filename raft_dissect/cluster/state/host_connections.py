@@ -203,7 +203,9 @@ def _attempts(
         lost for lost in current if lost.kind == "refused" and lost.last.time_ns >= view.place.time_ns - SECOND_NS
     )
     # A host cannot answer a peer to which it has no route, or whose MAC address it asks for in vain.
-    unresolved = {to for to in peers for at in here if observations.hardware.is_unanswered(at, to, end_ns - RECENT_NS)}
+    unresolved = {
+        to for to in peers for at in here if observations.neighbours.is_unanswered(at, to, end_ns - RECENT_NS)
+    }
     routed = {host: name for host, name in peers.items() if name not in view.unrouted and host not in unresolved}
     unheard = _unheard(port, observations)
     answered = {client for client, listener in unheard if listener in here}
