@@ -6,7 +6,9 @@ from raft_dissect.util.bounded import put
 
 _MAX_PAIRS = 4096
 _REPEATED_NS = range(500_000_000, 3_000_000_000)
-"""The time until a request is repeated. A reply that the requester has accepted lasts for 15 s or more."""
+"""The time until a request is repeated."""
+_REACHABLE_NS = 15_000_000_000
+"""Linux trusts a reply that it has accepted for at least this long."""
 
 
 class NeighbourRequests:
@@ -17,15 +19,17 @@ class NeighbourRequests:
         """The first and the last request since the last reply."""
         self._replied_ns: dict[tuple[str, str], int] = {}
         self._ignored_ns: dict[tuple[str, str], tuple[int, int]] = {}
-        """The last two replies after which the request was repeated."""
+        """The first and the last reply of the latest series in which each was followed by another request."""
 
     def note_request(self, requester: str, target: str, time_ns: int) -> None:
         """Record a request."""
         key = requester, target
         put(self._pending_ns, key, (self._pending_ns.get(key, (time_ns, 0))[0], time_ns), _MAX_PAIRS)
         if key in self._replied_ns and time_ns - self._replied_ns[key] in _REPEATED_NS:
-            previous_ns = self._ignored_ns.get(key, (0, 0))[1]
-            put(self._ignored_ns, key, (previous_ns, self._replied_ns.pop(key)), _MAX_PAIRS)
+            replied_ns = self._replied_ns.pop(key)
+            first_ns, last_ns = self._ignored_ns.get(key, (replied_ns, replied_ns))
+            first_ns = first_ns if replied_ns - last_ns < _REACHABLE_NS else replied_ns
+            put(self._ignored_ns, key, (first_ns, replied_ns), _MAX_PAIRS)
 
     def note_reply(self, requester: str, target: str, time_ns: int) -> None:
         """Record a reply from `target` to `requester`."""
@@ -37,7 +41,10 @@ class NeighbourRequests:
         first_ns, last_ns = self._pending_ns.get((requester, target), (0, 0))
         return last_ns >= since_ns and last_ns - first_ns >= _REPEATED_NS.start
 
-    def ignored_by(self, requester: str, since_ns: int) -> list[str]:
-        """Return the addresses that a host kept requesting since `since_ns`, although they replied."""
-        pairs = (pair for pair, (earlier_ns, _) in self._ignored_ns.items() if earlier_ns >= max(since_ns, 1))
-        return [target for source, target in pairs if source == requester]
+    def ignored_by(self, requester: str, since_ns: int, until_ns: int) -> list[str]:
+        """Return the addresses that a host kept requesting during a period, although they replied."""
+        return [
+            target
+            for (source, target), (first_ns, last_ns) in self._ignored_ns.items()
+            if source == requester and first_ns < last_ns and first_ns <= until_ns and last_ns >= since_ns
+        ]

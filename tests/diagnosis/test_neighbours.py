@@ -39,6 +39,8 @@ def test_overheard_requests_do_not_point_at_the_firewall_of_their_target():
     [
         ((1, 2, 3), ["b"]),  # RFC 4861, section 10: three solicitations, one second apart
         ((1, 2), []),  # a single lost reply
+        ((1, 2, 61, 62), []),  # two unrelated losses
+        ((201, 202, 203), []),  # after the period
         ((1, 31, 61), []),  # each reply lasted for the default reachable time
     ],
 )
@@ -47,7 +49,7 @@ def test_only_promptly_repeated_requests_show_that_the_replies_are_lost(requests
     for second in requests:
         neighbours.note_request("a", "b", second * SECOND)
         neighbours.note_reply("a", "b", second * SECOND + 1000)
-    assert neighbours.ignored_by("a", 0) == ignored
+    assert neighbours.ignored_by("a", 0, 100 * SECOND) == ignored
 
 
 def test_unanswered_requests_for_a_running_host_leave_open_which_end_is_at_fault():

@@ -252,10 +252,10 @@ class Evidence:
         """Whether the former holder of an address sends unanswered neighbour requests for it."""
         return self.confirmed_ns(host) < self._observations.hardware.disowned_ns.get(host, 0)
 
-    def ignored_by(self, name: ServerName, since_ns: int) -> list[ServerName]:
-        """Return the servers and hosts whose neighbour replies have repeatedly had no effect on a server's host."""
+    def ignored_by(self, name: ServerName, since_ns: int, until_ns: int) -> list[ServerName]:
+        """Return the servers and hosts whose neighbour replies had no effect on a server's host in a period."""
         requests = self._observations.neighbours
-        targets = (target for host in self.hosts(name) for target in requests.ignored_by(host, since_ns))
+        targets = (target for host in self.hosts(name) for target in requests.ignored_by(host, since_ns, until_ns))
         return [peer for peer in dict.fromkeys(map(self.directory.on, targets)) if peer != name]
 
     def opened_from(self, host: str, evidence_kind: EvidenceKind, besides: ServerName | None = None) -> LifeSigns:

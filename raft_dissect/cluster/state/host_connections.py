@@ -131,10 +131,11 @@ def _unresolved(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tupl
     """Return the unreachable peers whose neighbour replies arrive. Link monitoring also repeats its requests."""
     if view.server is None:
         return ()
-    since_ns = evidence.end.time_ns - RECENT_NS
+    end_ns = evidence.end.time_ns
     failed = {name for name, probe in view.probes if probe.outcome == "unreachable"}
-    failed |= {lost.receiver for lost in facts.unreached if lost.sender == view.server and lost.kind == "unreachable"}
-    ignored = (name for name in evidence.ignored_by(view.server, since_ns) if name in failed)
+    own = (lost for lost in facts.unreached if lost.sender == view.server and not lost.by)
+    failed |= {lost.receiver for lost in own if lost.kind == "unreachable"}
+    ignored = (name for name in evidence.ignored_by(view.server, end_ns - RECENT_NS, end_ns) if name in failed)
     return tuple(name for name in ignored if not (view.responds(name) or _was_reached(name, view.server, evidence)))
 
 

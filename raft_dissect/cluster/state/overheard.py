@@ -1,6 +1,8 @@
 """What the neighbour requests of other hosts prove. The requests are broadcast, but the replies are not.
 
 A host repeats its requests if their target is gone, but also if it receives nothing, or if it monitors its link.
+
+Invariant: a requester is judged by what it did during its requests, so that its recovery changes no past verdict.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ def without_overheard(facts: ClusterFacts, evidence: Evidence) -> tuple[Unreache
 def _is_inconclusive(lost: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
     if lost.kind != "unresolved" or facts.vantage is None or lost.sender in (facts.vantage, lost.receiver):
         return False
-    if evidence.ignored_by(lost.sender, lost.place.time_ns - RETRY_NS):
+    if evidence.ignored_by(lost.sender, lost.place.time_ns - RETRY_NS, lost.last.time_ns):
         return not lost.alive or _may_be_monitoring(lost, facts, evidence)
     return not lost.alive and _may_miss_replies(lost, facts, evidence)
 
@@ -30,7 +32,7 @@ def _is_inconclusive(lost: Unreached, facts: ClusterFacts, evidence: Evidence) -
 def _may_be_monitoring(lost: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
     """Whether nothing else is wrong with a requester that repeats even the requests that were answered."""
     name, leadership = lost.sender, facts.acting_leader(lost.last.time_ns)
-    if evidence.raft_from(name).first_from(lost.last.time_ns - evidence.timing.pause_ns):
+    if evidence.raft_from(name).within(lost.last.time_ns - evidence.timing.pause_ns, lost.last.time_ns):
         return True
     if outcomes := {probe.outcome for view in facts.hosts for probed, probe in view.probes if probed == name}:
         return outcomes == {"responded"}
@@ -48,4 +50,4 @@ def _may_miss_replies(lost: Unreached, facts: ClusterFacts, evidence: Evidence) 
     if any(other.sender == lost.sender and other.kind == "unresolved" and other.alive for other in others):
         return True
     is_confirmed = any(other.receiver == lost.receiver for other in others)
-    return not is_confirmed and not evidence.packets(lost.sender).first_from(since_ns)
+    return not is_confirmed and not evidence.packets(lost.sender).within(since_ns, lost.last.time_ns)
