@@ -68,7 +68,7 @@ def test_another_follower_cannot_tell_link_monitoring_from_a_fault():
 
 
 def test_a_host_that_cannot_resolve_a_peer_is_not_blamed_for_leaving_it_unanswered():
-    """fd77::2 sends no ICMPv6, but keeps sending TCP to the healthy fd77::1, which solicits it in vain."""
+    """fd77::2 sends no ICMPv6, but keeps sending TCP to the healthy fd77::1, which cannot resolve it."""
     line = run("health", path("peer-sends-no-icmpv6")).out
     assert "does not answer the packets" not in line
     assert "server fd77::2 is cut off" in line

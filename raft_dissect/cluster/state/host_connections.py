@@ -203,7 +203,7 @@ def _attempts(
     resets = (
         lost for lost in current if lost.kind == "refused" and lost.last.time_ns >= view.place.time_ns - SECOND_NS
     )
-    # A host cannot answer a peer to which it has no route, or whose MAC address it asks for in vain.
+    # A host cannot answer a peer to which it has no route, or whose MAC address it cannot resolve.
     unresolved = {
         to for to in peers for at in here if observations.neighbours.is_unanswered(at, to, end_ns - RECENT_NS)
     }
