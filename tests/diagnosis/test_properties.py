@@ -39,6 +39,7 @@ _ALWAYS = {
         "listener-gone.wire",
         "far-apart",
         "catch-up-then-restart",
+        "leader-hung.one-peer",
         "13217-",
         "0393-",
         "15135-",

@@ -233,7 +233,7 @@ def _others_kept_campaigning(facts: ClusterFacts, gap: Leaderless, evidence: Evi
     # Requests that waited in a queue arrive together, and count as one round.
     return any(
         len({time_ns // thresholds.TOGETHER_NS for time_ns in times}) > thresholds.MIN_REFUSALS
-        and gap.last.time_ns - times[-1] <= 2e9 * facts.election_timeout_seconds
+        and _is_next_round_pending(facts, times[-1], gap)
         and not (evidence and evidence.is_stray(name))
         for name, times in rounds.items()
     )
@@ -380,4 +380,10 @@ def _keeps_trying(facts: ClusterFacts, name: ServerName, gap: Leaderless) -> boo
     since = Place(gap.last.time_ns - facts.timing.election_ns, 0)
     failures = (lost for lost in facts.unreached if lost.sender == name and lost.times > 1)
     is_failing = any((lost.last if lost.kind == "refused" else lost.ended or gap.last) >= since for lost in failures)
-    return is_failing or any(found.candidate == name and found.place >= since for found in facts.elections)
+    rounds = [found.place for found in between(facts.elections, gap.first, gap.last) if found.candidate == name]
+    return is_failing or (len(rounds) > 1 and _is_next_round_pending(facts, rounds[-1].time_ns, gap))
+
+
+def _is_next_round_pending(facts: ClusterFacts, round_ns: int, gap: Leaderless) -> bool:
+    """Whether a period ends before a candidate's next round is overdue. Raft waits one to two election timeouts."""
+    return gap.last.time_ns - round_ns <= 2e9 * facts.election_timeout_seconds
