@@ -40,6 +40,7 @@ _ALWAYS = {
         "far-apart",
         "catch-up-then-restart",
         "leader-hung.one-peer",
+        "11114-",
         "13217-",
         "0393-",
         "15135-",

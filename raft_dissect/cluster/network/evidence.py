@@ -188,6 +188,17 @@ class Evidence:
         """The times at which a client write succeeded on any server."""
         return LifeSigns((clients.written.timeline() for _, clients in self.clients), self.end.time_ns)
 
+    def fresh_responses(self, name: ServerName, client: ServerName) -> LifeSigns:
+        """Return the times at which a server sent data to a client, without the segments that may predate the capture.
+
+        The retransmission of such a segment looks new, and stays the only payload of its stream until it arrives.
+        """
+        unproven = (found for found in self._observations.clients.preexisting if not found.is_acknowledged)
+        leftovers = {found.served.last_ns for found in unproven}
+        served = (timeline for route in self.routes(name, client) for timeline in route.timelines("served"))
+        fresh = (timeline for timeline in served if timeline.edges and timeline.edges[0].time_ns not in leftovers)
+        return LifeSigns(fresh, self.end.time_ns)
+
     def idle_clients(self, name: ServerName, until: Place) -> list[Endpoint]:
         """Return a server's clients that connected before the capture began and sent nothing up to `until`."""
         addresses = self.directory.addresses(name)

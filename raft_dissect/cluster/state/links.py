@@ -326,12 +326,12 @@ def _is_selective(outage: Outage, evidence: Evidence) -> bool:
     if evidence.drops.within(first_ns - thresholds.RETRY_NS, last_ns):
         return False  # retransmitted data looks new after a gap in the capture
     sender, receiver = outage.sender, outage.receiver
-    served = evidence.at_port(sender, "served", receiver).within(first_ns, last_ns)
+    served = evidence.fresh_responses(sender, receiver).within(first_ns, last_ns)
     # The sender's own response may be lost like its attempts. Only the next request shows that it has arrived.
     if served and evidence.at_port(sender, "sent", receiver).first_from(served.time_ns + 1):
         return True
     refused = evidence.at_port(receiver, "refused", sender) | evidence.at_port(sender, "refused", receiver)
-    answered = evidence.at_port(receiver, "served", sender) | refused
+    answered = evidence.fresh_responses(receiver, sender) | refused
     return answered.within(first_ns, last_ns) is not None or _raft_flows(outage, evidence)
 
 
