@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raft_dissect import analyze, messages
+from raft_dissect.cluster.state.health import health
 from raft_dissect.report.as_csv import write_table
 from raft_dissect.report.html.context import Context
 from raft_dissect.report.html.markup import serialized
@@ -281,3 +282,9 @@ def test_a_follower_at_a_new_address_is_no_second_witness_of_a_missing_leader() 
     (cluster,) = analyze(TEST_DATA / "reported" / "follower-moved.snaplen-96.pcap.xz").all_clusters
     assert not cluster.leaderless
     assert [move.new_host for move in cluster.rebindings if move.new_host] == ["10.77.0.103"]
+
+
+def test_a_server_that_has_stopped_redialling_is_not_counted_as_up() -> None:
+    """At the killed leader, with a latency setting of 700 ms. Server 2 redials it three times, and is killed too."""
+    (cluster,) = analyze(TEST_DATA / "reported" / "two-killed-slow-timers.pcap.xz").all_clusters
+    assert health(cluster).members.unseen == ("fd77::2",)

@@ -87,9 +87,11 @@ def _is_active(facts: ClusterFacts, name: ServerName, since: Place) -> bool:
     unreached |= {found.server for found in facts.absences if found.evidence == "isolated" and not found.ended}
     if name != facts.vantage and name in unreached:
         return False  # it may send, but cannot be shown to take part in an election
-    kinds = ("refused", "unanswered") if name == facts.vantage else ("refused",)
-    attempts = (failure for failure in facts.unreached if failure.sender == name and failure.kind in kinds)
-    return (facts.last_seen(name) or Place(0, 0)) >= since or any(failure.last >= since for failure in attempts)
+    # Whatever Raft's timers are, a running server soon redials a peer that has refused it.
+    due = {"refused": max(since, Place((facts.end or since).time_ns - RETRY_NS, 0))}
+    due |= {"unanswered": since} if name == facts.vantage else {}
+    attempts = (failure for failure in facts.unreached if failure.sender == name and failure.kind in due)
+    return (facts.last_seen(name) or Place(0, 0)) >= since or any(lost.last >= due[lost.kind] for lost in attempts)
 
 
 def _leads(leadership: Leadership, end: Place) -> bool:
