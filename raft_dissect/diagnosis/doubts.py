@@ -163,11 +163,21 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
             or unaccounted_members(facts)
             or _recent_election(facts)
             or awaited_handshake(facts)
+            or _unanswered_attempts(facts, members)
         )
     return Step(
         f"{servers(unstable)} restarted or disconnected moments ago",
         f"check the log of {servers(unstable)}, unless a restart was planned; capture for longer",
     )
+
+
+def _unanswered_attempts(facts: ClusterFacts, members: Quorum) -> Step | None:
+    """Return the doubt about voters that have left an inspected member's SYNs unanswered, too briefly for a finding."""
+    since_ns, inspected = (facts.end.time_ns if facts.end else 0) - STABLE_NS, {view.server for view in facts.hosts}
+    lasting = (lost for lost in facts.unreached if lost.kind == "unanswered" and lost.times > 1 and not lost.ended)
+    tried = {lost.receiver for lost in lasting if lost.sender in inspected and lost.place.time_ns > since_ns}
+    names = [name for name in members.voters if name in tried]
+    return Step(f"connection attempts to {servers(names)} get no response", "capture for longer") if names else None
 
 
 def _of_leader(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | None:
