@@ -23,7 +23,7 @@ def stalled_commits(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding
     """Report the long stalls of the commit index. A lost quorum has findings of its own."""
     long = [stall for stall in facts.commit_stalls if stall.last.time_ns - stall.begun.time_ns >= FAILING_NS]
     for stall in long[-MAX_SEPARATE_FINDINGS:]:
-        members = quorum(facts, stall.last)
+        members = voters_in_stall(facts, stall)
         followers = [
             name for name in members.voters if name != stall.leader and _responds(name, stall, facts, evidence)
         ]
@@ -37,6 +37,17 @@ def stalled_commits(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding
         ):
             detail = f"{servers(awaited)} did not acknowledge it" if awaited else ""
             yield _finding(stall, detail, awaited, _check_paths(stall, awaited, facts) or _check_disks(stall, awaited))
+
+
+def voters_in_stall(facts: ClusterFacts, stall: CommitStall) -> Quorum:
+    """Return the voters during a stall. A member that a follower merely dials does not show how many there are.
+
+    That follower may be a stand-by, whose acknowledgement completes no quorum.
+    """
+    members = quorum(facts, stall.last)
+    if members.is_known or facts.vantage in (None, stall.leader):
+        return members
+    return members._replace(voters=tuple(name for name in members.voters if name in (stall.leader, facts.vantage)))
 
 
 def _may_lack_quorum(stall: CommitStall, members: Quorum, facts: ClusterFacts) -> bool:

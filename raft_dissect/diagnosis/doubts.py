@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.health import health, is_unstable, receivers
 from raft_dissect.cluster.state.hosts import is_sending, voters_of
-from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.reinstalled import resent_since
 from raft_dissect.cluster.state.writes import current_commit_stalls, current_slow_stores, is_queueing
 from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.diagnosis.client_doubts import awaited_handshake
-from raft_dissect.diagnosis.commits import awaits_leader
+from raft_dissect.diagnosis.commits import awaits_leader, voters_in_stall
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import has_past_losses, raft_histories
+from raft_dissect.diagnosis.hosts import CHECK_PAUSE
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import seconds_between, server, servers
@@ -401,6 +401,6 @@ def _delays_commits(facts: ClusterFacts, leader: ServerName) -> bool:
     waits = (
         seconds_between(stall.begun, stall.last)
         for stall in current_commit_stalls(facts)
-        if awaits_leader(quorum(facts, stall.last), stall.acknowledged)
+        if awaits_leader(voters_in_stall(facts, stall), stall.acknowledged)
     )
     return sum(waits) >= _LONG_STALL_SECONDS

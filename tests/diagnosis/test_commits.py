@@ -94,3 +94,8 @@ def test_a_leader_that_was_seen_paused_does_not_point_at_its_writers():
     """Its process runs only in short slices, so that most writes find the database locked."""
     line = run("health", str(TEST_DATA / "services/paused-leader.contended.pcapng.xz")).out
     assert "but the process of server 10.77.0.1 was paused moments ago" in line
+
+
+def test_a_stand_by_does_not_charge_a_lost_quorum_to_the_leaders_disk():
+    """Of six members, both following voters have failed. The stand-by sees only the leader, and dials one of them."""
+    assert not stalls(str(TEST_DATA / "reported/quorum-lost.at-standby.pcap.xz"))
