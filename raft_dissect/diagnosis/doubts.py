@@ -349,7 +349,7 @@ def recent_pause(view: HostView) -> Step | None:
     """Return the doubt about a process that an inspection found paused, and that has run since."""
     if view.server is None or not (view.was_paused or view.is_paused):
         return None
-    return Step(f"the process of {server(view.server)} was paused moments ago", "check what stops or freezes it")
+    return Step(f"the process of {server(view.server)} was paused moments ago", CHECK_PAUSE)
 
 
 def recent_start(view: HostView) -> Step | None:

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 SEGMENT_BYTES = 8 << 20
 """A server allocates its log in files of this size."""
 FREE_SPACE = "free some space, but delete nothing in the data directory"
+CHECK_PAUSE = "check what stops or freezes it"
 _RUN_DISK = Advice("run `sudo raft-dissect disk` before you change anything")
 _CHECK_LINK = "check `ip link` on its host, its cable and its switch port"
 _AIO_FAULTS = {
@@ -71,6 +72,7 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
     if host.is_joining or not is_led:
         yield from _membership(view, name)
     yield from _process(facts, view, name)
+    yield from _past_pause(facts, view, name)
     if host.process is not None and host.process.is_socket_deleted:
         text = Description("listens on a UNIX socket whose file was deleted", "local clients cannot connect to it")
         advice = _restart(facts, name, "restart it, and any systemd socket unit,")
@@ -260,6 +262,15 @@ def _process(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
             "is out of file descriptors", f"{process.open_files:,} of {process.max_open_files:,} are open"
         )
         yield _finding("out_of_files", name, text, Advice("raise its limit with `prlimit`, and check what holds them"))
+
+
+def _past_pause(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[Finding]:
+    """Report a pause that has ended. After the last inspection, only the server's messages show that."""
+    seen = facts.last_seen(name) or view.place
+    if (pause := (view.place, seen) if view.is_paused and seen > view.place else view.past_pause) is not None:
+        first, ended = pause
+        text = Description(f"{server(name)} was paused", "a signal, a debugger or the cgroup freezer had stopped it")
+        yield Finding.of("warning", "process_stalled", text, Advice(CHECK_PAUSE), (name,), (first,), ended)
 
 
 def _not_running(facts: ClusterFacts, view: HostView, name: ServerName) -> Finding:

@@ -309,8 +309,11 @@ def _unsure(
     is_promoting = bool(facts.hosts) and found.members.awaits_promotions
     if is_promoting and facts.write_doubt is None and found.state != "unknown":
         return _without_promotions(known, found.members)
+    doubt = first_doubt(facts, found.members, leader, follower)
+    if doubt is not None and doubt in map(recent_pause, facts.hosts):  # say it once
+        findings = [finding for finding in findings if finding.kind != "process_stalled"]
     known = known._replace(remarks=(*known.remarks, *clues(facts, findings)))
-    if (doubt := first_doubt(facts, found.members, leader, follower)) is not None:
+    if doubt is not None:
         return _with_recent_lag(facts, known, found.members)._replace(
             state="unknown", reason=f"{subject}, but {doubt.fault}", next_step=doubt.action, has_doubts=True
         )

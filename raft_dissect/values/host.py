@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import takewhile
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.util.reprs import brief, counts
@@ -279,6 +280,11 @@ class HostFacts(NamedTuple):
     lacks_info: bool = False
     """Whether go-dqlite's `info.yaml` is missing or damaged. Only a start reads it."""
 
+    @property
+    def is_paused(self) -> bool:
+        """Whether the local server's process exists, but is stopped or frozen."""
+        return self.process is not None and self.process.is_paused
+
     def lasting(self) -> HostFacts:
         """Return only the member list, which a long recording repeats in each file."""
         return HostFacts(self.members, self.configuration_index)
@@ -302,6 +308,8 @@ class Inspection(NamedTuple):
     """The preceding inspections, oldest first. An intermittent fault may be absent from the latest one."""
     refusing: frozenset[str] = frozenset()
     """The addresses that refused an earlier probe, and have not responded since."""
+    pause: tuple[Place, Place] | None = None
+    """The last pause of the local process that has ended: the inspections that first showed it, and its end."""
 
     def followed_by(self, facts: HostFacts, place: Place) -> Inspection:
         """Return the next inspection of the same host."""
@@ -310,9 +318,11 @@ class Inspection(NamedTuple):
         back = {p.address: place for p in facts.probes or () if p.outcome == "responded" and p.address in refused}
         reopened = tuple((dict(self.reopened) | back).items())
         earlier = (*self.earlier, (self.facts, self.place))[-_MAX_EARLIER:]
+        paused = [at for _, at in takewhile(lambda found: found[0].is_paused, reversed(earlier))]
+        pause = (paused[-1], place) if paused and not facts.is_paused else self.pause
         if not facts.records:  # other writes have displaced the last heartbeat from the end of the log
             facts = facts._replace(heartbeat_overdue_seconds=self.facts.heartbeat_overdue_seconds)
-        return Inspection(facts, self.first, place, restored, reopened, earlier, refused.difference(back))
+        return Inspection(facts, self.first, place, restored, reopened, earlier, refused.difference(back), pause)
 
 
 def newest_members(inspections: Iterable[Inspection]) -> tuple[Member, ...]:

@@ -214,3 +214,17 @@ def test_a_follower_that_keeps_losing_its_connections_is_named_and_not_said_to_h
     capture = str(TEST_DATA / "services/connections-killed.pcapng.xz")
     assert "server node1.lab.test lost all its connections 14 times" in run("health", capture).out
     assert "process not running" not in run("report", capture).out
+
+
+@pytest.mark.parametrize("paused_at", [(0,), (2, 4), (8,)])
+def test_a_pause_stays_reported_after_the_process_runs_again(tmp_path, paused_at):
+    """The host is inspected every 2 s until second 8, and the traffic lasts until second 10."""
+    paused = host(1, process=RUNNING._replace(is_paused=True))
+    inspections = [inspected(paused if second in paused_at else host(1), second) for second in range(0, 10, 2)]
+    items = sorted([*inspections, *LEADING], key=lambda item: getattr(item, "place", item).time_ns)
+    path = tmp_path / "paused.pcapng"
+    path.write_bytes(b"".join(pcapng_file(items, 1)))
+    (finding,) = [finding for finding in analyze(path).findings if finding.severity != "note"]
+    assert (finding.kind, finding.servers) == ("process_stalled", (1,))
+    assert START + paused_at[0] * SECOND == finding.evidence[0].time_ns < finding.ended.time_ns
+    assert run("health", str(path)).out.count("paused") == 1

@@ -119,6 +119,8 @@ class HostView(NamedTuple):
     """The members that have the same address and port as another one, after this host has resolved their names."""
     misresolved: tuple[ServerName, ...] = ()
     """The voters that this host fails to reach by name, while its leader sends from an address that no name has."""
+    past_pause: tuple[Place, Place] | None = None
+    """When the local process was seen to be paused, and then to run again."""
 
     @property
     def misled(self) -> tuple[ServerName, ...]:
@@ -143,7 +145,7 @@ class HostView(NamedTuple):
     @property
     def is_paused(self) -> bool:
         """Whether the local server's process exists, but is stopped or frozen."""
-        return self.facts.process is not None and self.facts.process.is_paused
+        return self.facts.is_paused
 
     @property
     def recent_processes(self) -> tuple[ServerProcess, ...]:
@@ -153,7 +155,7 @@ class HostView(NamedTuple):
     @property
     def was_paused(self) -> bool:
         """Whether an earlier inspection of the last few seconds found the local process stopped or frozen."""
-        return any(facts.process is not None and facts.process.is_paused for facts in self.earlier)
+        return any(facts.is_paused for facts in self.earlier)
 
     @property
     def has_new_term(self) -> bool:

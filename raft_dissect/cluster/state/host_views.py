@@ -88,6 +88,7 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
     view = HostView(own, facts, inspection.first, inspection.place, probes, reopened=reopened, earlier=earlier)
     return view._replace(
         young_seconds=young_seconds,
+        past_pause=inspection.pause,
         missing_routes=MissingRoutes(peers, faulty.lacks_carrier, ended),
         slow_peers=_slow_peers(facts, names),
         shadowed=tuple(names[address] for address in facts.shadowed if address in names),
