@@ -299,7 +299,8 @@ def _are_heartbeats_due(facts: ClusterFacts, view: HostView, end_ns: int) -> boo
     is_explained = view.transfer_from is not None or is_unreachable(facts, view) or any(certificate_faults(facts, view))
     is_stalled = view.facts.process is not None and view.facts.process.stalled_on  # it may not be reading them
     is_led = has_responding_quorum(facts, view) and not may_be_electing(facts, view)
-    return end_ns - view.first.time_ns >= _HEARTBEATS_NS and is_led and not (is_explained or is_stalled)
+    is_hidden = facts.may_have_dropped_heartbeats
+    return end_ns - view.first.time_ns >= _HEARTBEATS_NS and is_led and not (is_explained or is_stalled or is_hidden)
 
 
 def certificate_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:

@@ -111,7 +111,8 @@ def is_waiting_voter(facts: ClusterFacts, view: HostView) -> bool:
     """Whether a running voter has a faulty peer. The peer's fault alone does not say that the leader is missing."""
     peers = ((name, probe) for name, probe in view.probes if name != view.server)
     has_faulty_peer = any(not view.responds(name) or probe.is_api_unavailable for name, probe in peers)
-    return has_faulty_peer and view.server in voters_of(facts) and view.own_probe == "responded"
+    is_running = view.server in voters_of(facts) and view.own_probe == "responded"
+    return has_faulty_peer and is_running and not facts.may_have_dropped_heartbeats
 
 
 def to_missing_voters(facts: ClusterFacts, members: Quorum) -> list[Step]:

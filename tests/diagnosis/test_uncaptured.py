@@ -1,5 +1,7 @@
 """Packets that only the capture lacks are no fault and no recovery, even if the file has no drop counts."""
 
+from pathlib import Path
+
 import pytest
 
 from raft_dissect import analyze
@@ -7,6 +9,7 @@ from tests.support.build import rewriting
 from tests.support.build.absences import facts, opened, refused, unacknowledged, without_server_2
 from tests.support.build.capture_files import pcap
 from tests.support.build.heartbeats import beat, heartbeats, ms
+from tests.support.build.hosts import THREE, host, write_inspected
 from tests.support.build.packets import MILLISECOND, START
 from tests.support.build.scripts import Script, command
 from tests.support.build.tcp_fields import sent_at
@@ -64,3 +67,46 @@ def test_a_server_is_not_back_because_the_capture_dropped_packets(tmp_path):
     assert "server 2 is unreachable" in events
     assert "is back after" not in events
     assert "cannot show whether it is back" in events
+
+
+def health_with_drops(name, begin, end, folder):
+    """The line for a recording of `health` that lacks the packets from second `begin` to second `end`."""
+    blocks = rewriting.read(TEST_DATA / "services" / f"{name}.pcapng.xz")
+    first = rewriting.span(blocks)[0]
+    poorer = rewriting.with_drops(blocks, first + int(begin * 1e9), first + int(end * 1e9))
+    return " ".join(run("health", str(rewriting.write(poorer, folder / "drops.pcapng"))).out.split())
+
+
+@pytest.mark.parametrize("name", ["outbound-rejected", "outbound-icmp", "prohibited-by-rule"])
+def test_a_brief_drop_does_not_move_the_blame_from_a_hosts_firewall_to_its_peers(tmp_path, name):
+    assert "the outbound rules of its own firewall" in health_with_drops(name, 1.5, 2, tmp_path)
+
+
+def test_refusals_during_a_drop_do_not_implicate_the_hosts_firewall(tmp_path):
+    """The RSTs may have been on the wire."""
+    blocks = rewriting.read(TEST_DATA / "services" / "outbound-rejected.pcapng.xz")
+    first, last = rewriting.span(blocks)
+    notice = next(block for block in rewriting.with_drops(blocks, first, last) if b"dropped packets" in block.body)
+    start = next(index for index, block in enumerate(blocks) if block.time_ns)
+    path = rewriting.write([*blocks[:start], notice, *blocks[start:]], tmp_path / "drops.pcapng")
+    assert "outbound rules" not in " ".join(run("health", str(path)).out.split())
+
+
+def test_a_follower_whose_last_heartbeats_were_dropped_is_not_said_to_lack_them(tmp_path):
+    line = health_with_drops("wrong-id", 4, 5, tmp_path)
+    assert line.startswith("unknown: the capture dropped packets")
+
+
+@pytest.mark.parametrize(
+    ("own", "claim"),
+    [
+        (host(4, (*THREE, "standby"), probes={}), "receives no Raft messages"),
+        (host(2, probes={3: "refused"}), "sees no leader"),
+    ],
+)
+def test_a_probing_member_does_not_take_dropped_heartbeats_for_missing_ones(tmp_path, own, claim):
+    blocks = rewriting.read(Path(write_inspected(tmp_path, own, beat(Script(), 0, 10_000, own.own.id).packets())))
+    poorer = rewriting.with_drops(blocks, START + 7000 * MILLISECOND, START + 10_000 * MILLISECOND)
+    line = " ".join(run("health", str(rewriting.write(poorer, tmp_path / "drops.pcapng"))).out.split())
+    assert line.startswith("unknown")
+    assert claim not in line

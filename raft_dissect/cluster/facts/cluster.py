@@ -153,6 +153,11 @@ class ClusterFacts(NamedTuple):
         return None if last is None or (index > last.conf_index and since <= place) else last
 
     @property
+    def may_have_dropped_heartbeats(self) -> bool:
+        """Whether no leader is visible at the end only because the capture dropped packets."""
+        return any(gap.cause == "dropped" and gap.last == self.end for gap in self.leader_unknown[-1:])
+
+    @property
     def current_leader(self) -> Leadership | None:
         """The leadership that lasts until the end of the capture, if any."""
         return next((found for found in reversed(self.leaders) if found.ended_by == "capture_end"), None)
