@@ -49,5 +49,5 @@ def awaited_handshake(facts: ClusterFacts) -> Step | None:
     """Return the doubt about members that may be hung. Even a hung spare can stall the clients."""
     judged = facts.still_missing | {name for view in facts.hosts for name, _ in view.probes}
     undecided = {name for view in facts.hosts for name, wait_ns in view.awaited if wait_ns <= HANDSHAKE_NS + LONG_NS}
-    names = sorted(undecided - judged, key=str)
+    names = sorted((undecided - judged).union(*(view.slow_to_answer for view in facts.hosts)), key=str)
     return Step(f"a handshake with {servers(names)} gets no response", "capture for longer") if names else None

@@ -97,6 +97,11 @@ def test_a_follower_whose_last_heartbeats_were_dropped_is_not_said_to_lack_them(
     assert line.startswith("unknown: the capture dropped packets")
 
 
+def test_a_spare_does_not_vouch_for_a_leader_that_has_yet_to_answer_its_client(tmp_path):
+    """The only voter is frozen. The drop hides the first request, so only a wait of 1.4 s remains."""
+    assert health_with_drops("frozen-sole-voter", 0.5, 0.9, tmp_path).startswith("unknown")
+
+
 @pytest.mark.parametrize(
     ("own", "claim"),
     [

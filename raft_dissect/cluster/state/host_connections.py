@@ -39,11 +39,13 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
         unresolved=_unresolved(view, facts, evidence),
     )
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
+    waits = {name: wait_ns for name, wait_ns in _client_waits(evidence, inspected) if name != view.server}
     return view._replace(
         probes=_conclusive_probes(view, attempts),
         attempts=attempts,
         transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
-        unanswering=tuple(name for name in _unanswering(evidence, inspected) if name != view.server),
+        unanswering=tuple(name for name, wait_ns in waits.items() if wait_ns >= _SHORT_NS),
+        slow_to_answer=tuple(name for name, wait_ns in waits.items() if wait_ns < _SHORT_NS),
         awaited=tuple(_awaited(facts, evidence)),
         statement_waits=_statement_waits(view, facts, evidence, observations),
         seemingly_failing_ns=tuple(
@@ -155,20 +157,21 @@ def _refuses_another_source(name: ServerName, own: ServerName, evidence: Evidenc
     return any(route.timelines("refused") for route in evidence.routes(name) if route not in direct)
 
 
-def _unanswering(evidence: Evidence, inspected: Inspected) -> Iterator[ServerName]:
-    """Yield the members whose new clients have waited for seconds, although TCP works and the capture is complete."""
+def _client_waits(evidence: Evidence, inspected: Inspected) -> Iterator[tuple[ServerName, int]]:
+    """Yield the members whose new clients wait although TCP works and the capture is complete, and for how many ns."""
     waits: dict[ServerName | None, list[tuple[int, int]]] = {}
     for connection, asked in inspected.observations.clients.leader_requests.unanswered():
         until_ns = (connection.end.place if connection.end else evidence.end).time_ns
-        if until_ns - asked.time_ns >= SECOND_NS and evidence.end.time_ns - until_ns <= _SHORT_NS:
+        is_waiting = until_ns - asked.time_ns >= SECOND_NS and evidence.end.time_ns - until_ns <= _SHORT_NS
+        if is_waiting and not evidence.drops.first_from(asked.time_ns):
             waits.setdefault(evidence.directory.at(str(connection.server)), []).append((asked.time_ns, until_ns))
     failing = {split(lost.address)[0] for lost in inspected.unreached if lost.ended is None}
     for name, periods in waits.items():
         first_ns, last_ns = min(first for first, _ in periods), max(last for _, last in periods)
-        if name is None or last_ns - first_ns < _SHORT_NS or evidence.drops.first_from(first_ns):
+        if name is None or not failing.isdisjoint(evidence.hosts(name)):
             continue
-        if failing.isdisjoint(evidence.hosts(name)) and not evidence.raft_from(name).first_from(first_ns):
-            yield name
+        if not evidence.raft_from(name).first_from(first_ns):
+            yield name, last_ns - first_ns
 
 
 def _awaited(facts: ClusterFacts, evidence: Evidence) -> Iterator[tuple[ServerName, int]]:
