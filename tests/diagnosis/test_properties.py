@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from pathlib import Path
 
-_FOLDERS = ("broken", "clients", "content", "drills", "latency", "members", "reported", "situations")
+_FOLDERS = ("broken", "clients", "content", "drills", "latency", "members", "reported", "services", "situations")
 CAPTURES = sorted(
     str(path.relative_to(ROOT))
     for folder in (PCAPS, *(TEST_DATA / name for name in _FOLDERS))
@@ -79,6 +79,46 @@ _ALWAYS = {
     ),
 }
 """By law: parts of the names of the captures that are in every sample, because each tests a rule of its own."""
+_EXCEPTIONS = {
+    "prefix": {
+        "a verdict on less than the 4 s for which `health` watches": (
+            "blocking-switch.follower",
+            "leaders-crash",
+            "lossy-leader.probed",
+            "outbound-icmp",
+            "peer-firewall-resets",
+            "restart-with-leader",
+        ),
+        "a leadership that no message shows is not kept": (
+            "back-after-probe",
+            "frozen-sole-voter",
+            "mid-transfer.follower",
+            "voter-removed",
+        ),
+        "the observer's own fault shows late, or only at times": (
+            "drops-long-packets",
+            "leader-path-blocked",
+            "locked-without-leader",
+        ),
+    },
+    "drops": {
+        "the dropped packets held the reason for a doubt": (
+            "frozen-sole-voter",
+            "lossy-leader.probed",
+            "periodic-lock",
+        ),
+        "another description of the same fault": (
+            "drops-long-packets",
+            "large-inbound.probed",
+            "peer-address-on-leader",
+        ),
+    },
+    "IPv6": {
+        "a true finding is lost": ("blocking-switch.follower", "blocking-switch.leader", "peer-drops-arp"),
+        "the translation leaves out the VPN's addresses": ("vpn-route",),
+    },
+}
+"""By law and by reason: the recordings of `health` that are known to break it. Each must leave once it obeys."""
 
 
 def cases(law: str, captures: Sequence[str] = CAPTURES) -> list[object]:
@@ -86,7 +126,12 @@ def cases(law: str, captures: Sequence[str] = CAPTURES) -> list[object]:
     # Each capture has its own rank, so a new one replaces at most one member of the sample.
     sample = sorted(captures, key=lambda capture: random.Random(law + capture).random())[:_SAMPLE_SIZE]
     sample += [capture for capture in captures if any(part in capture for part in _ALWAYS.get(law, ()))]
-    return [pytest.param(capture, marks=[] if capture in sample else [thorough]) for capture in captures]
+    marks = {capture: [] if capture in sample else [thorough] for capture in captures}
+    for reason, names in _EXCEPTIONS.get(law, {}).items():
+        for name in names:
+            failure = pytest.mark.xfail(reason=reason, raises=AssertionError, strict=True)
+            marks[f"tests/data/services/{name}.pcapng.xz"].append(failure)
+    return [pytest.param(capture, marks=marks[capture]) for capture in captures]
 
 
 def stated(blocks: Sequence[rewriting.Block], path: Path, *options: str) -> Statements:

@@ -50,6 +50,7 @@ _SYMPTOMS = {
     "leader_silent",
     "inbound_failed",
     "probe_failed",
+    "member_offline",
 }
 """Kinds that claim no cause, so that any warning about the same server refines them."""
 _OF_CLUSTER = {
