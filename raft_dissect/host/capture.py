@@ -12,7 +12,7 @@ from raft_dissect.values import Place, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
+    from collections.abc import Callable, Collection, Generator
 
     from raft_dissect.capture.capturing import InterfaceStatistics, LiveItem, SourceStatistics
     from raft_dissect.values.host import HostFacts
@@ -45,6 +45,9 @@ class InspectedCapture(Capturing):
 
     def read_in_batches(self) -> None:
         self._inner.read_in_batches()
+
+    def skip_downloads(self, ports: Collection[int]) -> None:
+        self._inner.skip_downloads(ports)
 
     def stop(self) -> None:
         self._inner.stop()

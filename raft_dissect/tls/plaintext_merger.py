@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.processes.finding import Address
     from raft_dissect.capture.processes.packets import OnWire
+    from raft_dissect.tls.downloads import Downloads
     from raft_dissect.values import Packet
     from raft_dissect.values.batches import PacketBlock
 
@@ -314,12 +315,14 @@ class PlaintextMerger(Packets):
     def put_event(self, event: ProcessEvent) -> None:
         self._wait(event.time_ns + HOLD_NS, event)
 
-    def hold(self, packet: Packet, interface: int) -> None:
-        """Queue a packet from an interface."""
+    def hold(self, packet: Packet, interface: int, downloads: Downloads | None = None) -> None:
+        """Queue a packet from an interface, unless it has no plaintext and `downloads` skips it."""
         found = decode_segment(packet)
         segment = found if isinstance(found, Segment) else None
         if segment is not None:
             direction = self._directions.get(segment.key)
+            if direction is None and downloads is not None and downloads.skips(segment):
+                return
             if segment.flags & SYN:
                 self._opened[segment.key] = segment.sequence + 1 & _MASK
                 self._passed.pop(segment.key, None)

@@ -32,6 +32,7 @@ _FARTHEST_JUMP = 255
 _A_IS = 0x00
 _A_WORD_AT = 0x20
 _A_HALF_AT = 0x28
+_A_WORD_BEHIND_X = 0x40
 _A_HALF_BEHIND_X = 0x48
 _A_BYTE_BEHIND_X = 0x50
 _A_AND = 0x54
@@ -93,13 +94,15 @@ _NOTHING = Instruction(_TAKE, 0)
 _ALL = Instruction(_TAKE, LONGEST_PACKET)
 
 
-def device_filter(ports: Collection[int] | None = None, interfaces: Collection[int] | None = None) -> bytes:
+def device_filter(
+    ports: Collection[int] | None = None, interfaces: Collection[int] | None = None, rejected: Collection[int] = ()
+) -> bytes:
     """Return the filter for packets that include their link-layer headers.
 
     It accepts TCP over IPv4 and IPv6, with up to three VLAN tags, from or to one of `ports`, on the devices whose
     indexes are in `interfaces`. None means all ports or all devices. Fragments, IPv6 extension headers, ARP and ICMP
     are accepted regardless of `ports`. A loopback device delivers each packet twice; like libpcap, the filter accepts
-    the incoming copy.
+    the incoming copy. `rejected` has up to 16 exceptions, each a source port and a destination port as one 32-bit word.
     """
     return assemble(
         [
@@ -120,12 +123,12 @@ def device_filter(ports: Collection[int] | None = None, interfaces: Collection[i
             Instruction(_IF_EQUAL, _OUTGOING, if_true="nothing"),
             "ethernet",
             *_ethernet(),
-            *_network(ports),
+            *_network(ports, rejected),
         ]
     )
 
 
-def cooked_filter(ports: Collection[int] | None = None) -> bytes:
+def cooked_filter(ports: Collection[int] | None = None, rejected: Collection[int] = ()) -> bytes:
     """Like `device_filter`, for all devices and without link-layer headers. VLAN-tagged packets are all accepted."""
     return assemble(
         [
@@ -140,7 +143,7 @@ def cooked_filter(ports: Collection[int] | None = None) -> bytes:
             Instruction(_IF_EQUAL, _IPV6, if_true="ipv6"),
             *(Instruction(_IF_EQUAL, whole, if_true="all") for whole in (_ARP, *_TAGS)),
             _NOTHING,
-            *_network(ports),
+            *_network(ports, rejected),
         ]
     )
 
@@ -226,7 +229,7 @@ def _ethernet() -> list[Line]:
     return lines
 
 
-def _network(ports: Collection[int] | None) -> list[Line]:
+def _network(ports: Collection[int] | None, rejected: Collection[int]) -> list[Line]:
     """Accept or reject the packet whose IP header is at the offset in register X."""
     return [
         "ipv4",
@@ -253,6 +256,8 @@ def _network(ports: Collection[int] | None) -> list[Line]:
         "tcp",
         Instruction(_A_PLUS_X),
         Instruction(_X_IS_A),
+        *([Instruction(_A_WORD_BEHIND_X, 0)] if rejected else []),
+        *(Instruction(_IF_EQUAL, pair, if_true="nothing") for pair in rejected),
         *_ports(ports),
         "nothing",
         _NOTHING,

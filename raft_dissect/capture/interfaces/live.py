@@ -108,6 +108,16 @@ class LiveCapture(Capturing):
     def link_types(self) -> set[int]:
         return set().union(*(source.link_types for source in self._sources))
 
+    @property
+    def is_behind(self) -> bool:
+        """Whether a quarter of some ring is waiting to be read."""
+        return any(source.ring.is_filling for source in self._sources)
+
+    def reject(self, pairs: Collection[int]) -> None:
+        """Stop capturing up to 16 pairs of ports, in place of earlier ones. Each is the first word of a TCP header."""
+        for source in self._sources:
+            source.reject(pairs)
+
     def read_in_batches(self) -> None:
         self._batching = Batching()
 

@@ -56,6 +56,8 @@ class InterfaceSource(ABC):
     """One ring and the interfaces that feed it. Its packets are in the kernel's order."""
 
     def __init__(self, name: str, file: int, ring: Ring, numbers: dict[int, int] | None, names: InterfaceNames) -> None:
+        self._rejected: Collection[int] = ()
+        self._is_stopped = False
         self.name = name
         """The name as the user specified it."""
         self.ring = ring
@@ -84,6 +86,16 @@ class InterfaceSource(ABC):
     @abstractmethod
     def update(self, devices: dict[str, Device]) -> None:
         """Update the interfaces from the current list of devices."""
+
+    @abstractmethod
+    def _filter(self) -> bytes:
+        """Return the kernel's filter for the current interfaces and exceptions."""
+
+    def reject(self, pairs: Collection[int]) -> None:
+        """Replace the pairs of ports that are not captured; see `device_filter`."""
+        self._rejected = pairs
+        if not self._is_stopped:
+            self.ring.attach(self._filter())
 
     @property
     def is_empty(self) -> bool:
@@ -135,6 +147,7 @@ class InterfaceSource(ABC):
         return changes
 
     def stop(self) -> None:
+        self._is_stopped = True
         self.ring.attach(empty_filter())
 
     def close(self) -> None:
@@ -169,7 +182,8 @@ class OneInterface(InterfaceSource):
     def __init__(self, name: str, file: int, options: Options, names: InterfaceNames) -> None:
         numbers: dict[int, int] = {}
         super().__init__(name, file, Ring(name, options.ring_size), numbers, names)
-        self.ring.attach(device_filter(options.ports))
+        self._ports = options.ports
+        self.ring.attach(self._filter())
         self._indexes = numbers
         self._promiscuous = options.promiscuous
         self._device: Device | None = None
@@ -191,6 +205,9 @@ class OneInterface(InterfaceSource):
             self._begin(device)
         if device is not None and self._device is not None:
             self._check_up(device)
+
+    def _filter(self) -> bytes:
+        return device_filter(self._ports, rejected=self._rejected)
 
     def _begin(self, device: Device) -> None:
         self._indexes[device.ifindex] = self._names.number(self.name, self._file)
@@ -242,11 +259,14 @@ class MatchingInterfaces(InterfaceSource):
                 self._indexes[ifindex] = self._names.number(device.name, self._file)
         for ifindex in new if self._promiscuous else ():
             self.ring.set_promiscuous(ifindex)
-        if gone or new:
-            self.ring.attach(device_filter(self._ports, present))
         self._present = present
+        if gone or new:
+            self.ring.attach(self._filter())
         for device in present.values():
             self._check_up(device)
+
+    def _filter(self) -> bytes:
+        return device_filter(self._ports, self._present, self._rejected)
 
 
 class AllInterfaces(InterfaceSource):
@@ -255,7 +275,8 @@ class AllInterfaces(InterfaceSource):
     def __init__(self, name: str, file: int, options: Options, names: InterfaceNames) -> None:
         super().__init__(name, file, Ring(name, options.ring_size, cooked=True, all_devices=True), None, names)
         names.number(name, file)
-        self.ring.attach(cooked_filter(options.ports))
+        self._ports = options.ports
+        self.ring.attach(self._filter())
 
     @property
     def is_over(self) -> bool:
@@ -267,6 +288,9 @@ class AllInterfaces(InterfaceSource):
 
     def update(self, devices: dict[str, Device]) -> None:
         """Do nothing: the kernel tracks the devices."""
+
+    def _filter(self) -> bytes:
+        return cooked_filter(self._ports, self._rejected)
 
 
 def open_sources(

@@ -1,0 +1,55 @@
+"""Leave bulk downloads out of an overloaded capture. LXD and Incus serve images and migrations on their Raft port.
+
+Invariant: no Raft connection is left out, because Raft sends only from the connecting side. An upload stays, since it
+may be a snapshot that began before the capture.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.streams.segments import reverse_key
+from raft_dissect.util.bounded import put, trim
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from raft_dissect.capture.interfaces.live import LiveCapture
+    from raft_dissect.streams.segments import Segment
+
+BULK_BYTES = 1 << 20
+"""A connection is left out once its server has sent this much while the capture was behind."""
+_MAX_COUNTED = 1024
+_MAX_SKIPPED = 16
+"""In directions, of which each connection has two."""
+
+
+class Downloads:
+    """Finds the downloads among the packets of a capture, and makes its kernel filter reject them."""
+
+    def __init__(self, capture: LiveCapture, ports: Collection[int]) -> None:
+        """`ports` are those on which the servers listen."""
+        self._capture = capture
+        self._ports = {port.to_bytes(2, "big") for port in ports}
+        self._bytes: dict[bytes, int] = {}
+        self._skipped: dict[bytes, None] = {}
+        self.is_behind = False
+        """Whether the capture is in danger of dropping packets. Only then does a transfer count."""
+
+    def skips(self, segment: Segment) -> bool:
+        """Whether a segment without known plaintext belongs to a download. The ring outlasts a change of the filter."""
+        key = segment.key
+        if key in self._skipped:
+            return True
+        if self.is_behind and key[-4:-2] in self._ports and key[-2:] not in self._ports:
+            self._count(key, segment.length)
+        return False
+
+    def _count(self, key: bytes, size: int) -> None:
+        total = self._bytes.pop(key, 0) + size
+        if total < BULK_BYTES:
+            put(self._bytes, key, total, _MAX_COUNTED)
+            return
+        self._skipped |= dict.fromkeys((key, reverse_key(key)))
+        trim(self._skipped, _MAX_SKIPPED)
+        self._capture.reject([int.from_bytes(skipped[-4:], "big") for skipped in self._skipped])
