@@ -72,8 +72,8 @@ class Capturing(ABC):
     def read_in_batches(self) -> None:  # noqa: B027 - a process-only capture is always read in batches
         """Save CPU time by letting light traffic wait in the kernel for up to half a second."""
 
-    def skip_downloads(self, ports: Collection[int]) -> None:  # noqa: B027 - only a trace shows which are not dqlite's
-        """Leave out large responses from these ports that are no dqlite traffic, if the capture falls behind."""
+    def skip_bulk(self, ports: Collection[int]) -> None:  # noqa: B027 - only a trace shows which are not dqlite's
+        """Leave out large transfers on these ports that are no dqlite traffic, if the capture falls behind."""
 
     def blocks(self) -> Iterator[LiveItem]:
         """Yield blocks of packets as they arrive. Each block is valid until the next item is requested.

@@ -227,7 +227,7 @@ def _capture(options: argparse.Namespace) -> int:
     is_idle, running = local is None or stopped is not None, RunningTime()
     with ExitStack() as stack:
         capture = _open(options, local, members, stack, begun)
-        capture.skip_downloads(options.port or ())
+        capture.skip_bulk(options.port or ())
         key_log = open_key_log(options)
         import_all(_IMPORTED_LATER)
         drop_privileges(options.user, is_loaded=True)

@@ -46,8 +46,8 @@ class InspectedCapture(Capturing):
     def read_in_batches(self) -> None:
         self._inner.read_in_batches()
 
-    def skip_downloads(self, ports: Collection[int]) -> None:
-        self._inner.skip_downloads(ports)
+    def skip_bulk(self, ports: Collection[int]) -> None:
+        self._inner.skip_bulk(ports)
 
     def stop(self) -> None:
         self._inner.stop()

@@ -9,7 +9,7 @@ from raft_dissect.capture.capturing import Capturing, SourceStatistics
 from raft_dissect.capture.interfaces.live import RING_SIZE, open_interfaces
 from raft_dissect.capture.interfaces.ring_scan import LINK_ETHERNET, RingColumns
 from raft_dissect.capture.processes.reader import ProcessReader
-from raft_dissect.tls.downloads import Downloads
+from raft_dissect.tls.bulk import BulkTransfers
 from raft_dissect.tls.plaintext_merger import HOLD_NS, PlaintextMerger
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import CaptureProblem, TimePassed
@@ -67,7 +67,7 @@ class JoinedCapture(Capturing):
             processes, names, file, self._carrying, interfaces.shutdown, ring_size, clients=clients
         )
         self._given = self._batch_ns = 0
-        self._downloads = Downloads(interfaces, ())
+        self._bulk = BulkTransfers(interfaces, ())
         self.when_untraced: Callable[[], object] | None = None
         """Called once if all processes were given by PID and have exited, while the interfaces are still captured."""
         super().__init__([*interfaces.files, self._reader.name], names, interfaces.shutdown)
@@ -92,8 +92,8 @@ class JoinedCapture(Capturing):
         self._interfaces.read_in_batches()
         self._batch_ns = _BATCH_NS
 
-    def skip_downloads(self, ports: Collection[int]) -> None:
-        self._downloads = Downloads(self._interfaces, ports)
+    def skip_bulk(self, ports: Collection[int]) -> None:
+        self._bulk = BulkTransfers(self._interfaces, ports)
 
     def _counted(self) -> list[SourceStatistics]:
         return [*self._interfaces.statistics(), SourceStatistics(self.files[-1], self._given, self._reader.lost)]
@@ -143,9 +143,9 @@ class JoinedCapture(Capturing):
         """Queue the packets of a block, and return the time of the last one."""
         columns = block.columns
         assert isinstance(columns, RingColumns)
-        self._downloads.is_behind = block.losing or self._interfaces.is_behind
+        self._bulk.is_behind = block.losing or self._interfaces.is_behind
         for row in range(block.begin, block.end):
-            self._carrying.hold(block.packet(row), columns.interfaces[row], self._downloads)
+            self._carrying.hold(block.packet(row), columns.interfaces[row], self._bulk)
         return columns.times[block.end - 1]
 
     def _numbered(self, now_ns: int, *, is_losing: bool = False) -> Iterator[LiveItem]:

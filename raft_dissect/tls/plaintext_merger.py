@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.processes.finding import Address
     from raft_dissect.capture.processes.packets import OnWire
-    from raft_dissect.tls.downloads import Downloads
+    from raft_dissect.tls.bulk import BulkTransfers
     from raft_dissect.values import Packet
     from raft_dissect.values.batches import PacketBlock
 
@@ -277,6 +277,8 @@ class PlaintextMerger(Packets):
         """The first sequence number of each direction whose SYN was captured."""
         self._passed: dict[bytes, int] = {}
         """One sequence number for each direction whose ciphertext was emitted before its plaintext was known."""
+        self._ruled_out: dict[bytes, None] = {}
+        """The directions whose data the process passes to no UNIX socket, and takes from none."""
         self._unaligned: dict[_Direction, None] = {}
         """The directions whose alignment is still unknown."""
         self._queue: list[tuple[int, int, int, _Captured | _Record | ProcessEvent]] = []
@@ -312,16 +314,22 @@ class PlaintextMerger(Packets):
             direction.ended_ns = direction.back.ended_ns = min(direction.ended_ns, time_ns)
         self._wait(time_ns + HOLD_NS, record, len(data))
 
+    def rule_out(self, local: Address, remote: Address) -> None:
+        self._ruled_out |= dict.fromkeys((_key(local, remote), _key(remote, local)))
+        trim(self._ruled_out, 2 * _MAX_CONNECTIONS)
+
     def put_event(self, event: ProcessEvent) -> None:
         self._wait(event.time_ns + HOLD_NS, event)
 
-    def hold(self, packet: Packet, interface: int, downloads: Downloads | None = None) -> None:
-        """Queue a packet from an interface, unless it has no plaintext and `downloads` skips it."""
+    def hold(self, packet: Packet, interface: int, bulk: BulkTransfers | None = None) -> None:
+        """Queue a packet from an interface, unless it has no plaintext and `bulk` skips it."""
         found = decode_segment(packet)
         segment = found if isinstance(found, Segment) else None
         if segment is not None:
             direction = self._directions.get(segment.key)
-            if direction is None and downloads is not None and downloads.skips(segment):
+            # Only a server that has shown some plaintext is known to pass its Raft traffic through UNIX sockets.
+            is_ruled_out = segment.key in self._ruled_out and bool(self._directions)
+            if direction is None and bulk is not None and bulk.skips(segment, is_ruled_out=is_ruled_out):
                 return
             if segment.flags & SYN:
                 self._opened[segment.key] = segment.sequence + 1 & _MASK

@@ -142,6 +142,10 @@ class _Backlog:
         self._sockets.pop(unix, None)
         return held
 
+    def most_transferred(self) -> int:
+        """Return the most bytes that the buffered calls of one socket have moved, including skipped payloads."""
+        return max((sum(event.whole for event in unix.held) for unix in self._sockets), default=0)
+
     def _count(self, unix: _UnixSocket, size: int) -> None:
         unix.held_bytes += size
         self._bytes += size
@@ -271,7 +275,14 @@ class Conversations:
                 process.threads.pop(event.thread, None)  # this call consumes the thread's previous read
             tcp.transferred[event.kind] = event.offset + event.whole
             if tcp.calls > _MAX_UNPAIRED_CALLS and tcp.conversation is None:
-                self._forget(process, tcp)
+                self._give_up(process, tcp)
+
+    def _give_up(self, process: _Process, tcp: _TcpSocket) -> None:
+        """Stop tracing a TCP socket. It may still carry a long Raft message, if a UNIX socket has as much data."""
+        least = min(sum(tcp.transferred) // 2, _MAX_HELD // 4)
+        if tcp.local is not None and tcp.remote is not None and self._backlog.most_transferred() < least:
+            self._packets.rule_out(tcp.local, tcp.remote)
+        self._forget(process, tcp)
 
     def _feed_unix(self, process: _Process, unix: _UnixSocket, event: SocketEvent) -> None:
         if not event.whole:

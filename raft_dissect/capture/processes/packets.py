@@ -92,6 +92,9 @@ class Packets:
         packet = _ip_header(source[0], destination[0], len(tcp) + len(data) + missing) + tcp + data
         self.add_ip(interface, time_ns, packet, missing)
 
+    def rule_out(self, local: Address, remote: Address) -> None:
+        """Note that a TCP connection is not forwarded to or from a UNIX socket. That matters only to a merger."""
+
     def put_event(self, event: ProcessEvent) -> None:
         """Add a process event after the packets that were added so far."""
         self._events.append((self.count, event))

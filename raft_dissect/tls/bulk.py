@@ -1,7 +1,8 @@
-"""Leave bulk downloads out of an overloaded capture. LXD and Incus serve images and migrations on their Raft port.
+"""Leave bulk transfers out of an overloaded capture. LXD and Incus move images and instances over their Raft port.
 
-Invariant: no Raft connection is left out, because Raft sends only from the connecting side. An upload stays, since it
-may be a snapshot that began before the capture.
+Invariant: no Raft connection is chosen. Raft sends only from the connecting side, so a download is never Raft. An
+upload may be a snapshot that began before the capture, unless the trace rules that out. The kernel's filter compares
+only ports, so another host's connection with the same two ports would be left to the trace.
 """
 
 from __future__ import annotations
@@ -18,14 +19,14 @@ if TYPE_CHECKING:
     from raft_dissect.streams.segments import Segment
 
 BULK_BYTES = 1 << 20
-"""A connection is left out once its server has sent this much while the capture was behind."""
+"""A connection is left out once one side has sent this much while the capture was behind."""
 _MAX_COUNTED = 1024
 _MAX_SKIPPED = 16
 """In directions, of which each connection has two."""
 
 
-class Downloads:
-    """Finds the downloads among the packets of a capture, and makes its kernel filter reject them."""
+class BulkTransfers:
+    """Finds the bulk transfers among the packets of a capture, and makes its kernel filter reject them."""
 
     def __init__(self, capture: LiveCapture, ports: Collection[int]) -> None:
         """`ports` are those on which the servers listen."""
@@ -36,12 +37,16 @@ class Downloads:
         self.is_behind = False
         """Whether the capture is in danger of dropping packets. Only then does a transfer count."""
 
-    def skips(self, segment: Segment) -> bool:
-        """Whether a segment without known plaintext belongs to a download. The ring outlasts a change of the filter."""
+    def skips(self, segment: Segment, *, is_ruled_out: bool) -> bool:
+        """Whether to omit a segment without known plaintext. The ring still holds those from before a new filter.
+
+        `is_ruled_out` means that the trace shows its connection not to carry Raft.
+        """
         key = segment.key
         if key in self._skipped:
             return True
-        if self.is_behind and key[-4:-2] in self._ports and key[-2:] not in self._ports:
+        is_download, is_upload = key[-4:-2] in self._ports, key[-2:] in self._ports
+        if self.is_behind and (is_ruled_out if is_upload else is_download):
             self._count(key, segment.length)
         return False
 
