@@ -69,7 +69,7 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
         yield _finding("misconfigured", name, text, Advice("read `raft-dissect explain membership`"))
     yield from _member_files(view, name)
     yield from _storage(view, name)
-    if host.is_joining or not (is_led or facts.may_have_dropped_heartbeats):
+    if host.is_joining or not (is_led or (facts.leaders and facts.may_have_dropped_heartbeats)):
         yield from _membership(view, name)
     yield from _process(facts, view, name)
     yield from _past_pause(facts, view, name)

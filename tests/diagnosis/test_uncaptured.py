@@ -115,3 +115,10 @@ def test_a_probing_member_does_not_take_dropped_heartbeats_for_missing_ones(tmp_
     line = " ".join(run("health", str(rewriting.write(poorer, tmp_path / "drops.pcapng"))).out.split())
     assert line.startswith("unknown")
     assert claim not in line
+
+
+def test_drops_do_not_hide_a_stored_configuration_without_voters(tmp_path):
+    blocks = rewriting.read(Path(write_inspected(tmp_path, host(2, ("spare", "standby"), probes={}))))
+    poorer = rewriting.with_drops(blocks, START + 1000 * MILLISECOND, START + 10_000 * MILLISECOND)
+    line = " ".join(run("health", str(rewriting.write(poorer, tmp_path / "drops.pcapng"))).out.split())
+    assert "has a configuration without voters" in line
