@@ -114,7 +114,7 @@ def _state(facts: ClusterFacts, view: HostView, cluster: Condition) -> tuple[Hea
     own = next(row for row in cluster.table if row.server == view.server)
     members, term = cluster.members, "" if cluster.term is None else f" (term {cluster.term})"
     if view.is_stopped or view.is_paused:
-        return "no_leader", "is not running"
+        return "no_leader", "is not running" if view.is_stopped else "is paused"
     if own.state == "leader" and members is not None:
         if members.up < members.needed:
             return "unknown", "is leader, but no quorum is seen to follow it"

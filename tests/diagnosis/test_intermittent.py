@@ -228,3 +228,11 @@ def test_a_pause_stays_reported_after_the_process_runs_again(tmp_path, paused_at
     assert (finding.kind, finding.servers) == ("process_stalled", (1,))
     assert START + paused_at[0] * SECOND == finding.evidence[0].time_ns < finding.ended.time_ns
     assert run("health", str(path)).out.count("paused") == 1
+
+
+def test_a_member_that_has_only_just_been_paused_is_not_said_to_have_exited(tmp_path):
+    paused = host(1, process=RUNNING._replace(is_paused=True))
+    path = tmp_path / "paused.pcapng"
+    path.write_bytes(b"".join(pcapng_file([inspected(host(1)), *LEADING, inspected(paused, 9)], 1)))
+    line = run("health", "--local", str(path)).out
+    assert ("is paused" in line, "is not running" in line) == (True, False)
