@@ -77,6 +77,8 @@ from tests.support.paths import TEST_DATA
         ("recent-election", "entered term 3 only", "degraded"),
         # At member 2, whose check ends 4.6 s after its first SYN to member 3. That one drops its Raft port.
         ("syns-just-unanswered", "connection attempts to server 10.77.0.3 get no response", "no fault"),
+        # At member 2, which loses a fifth of its packets. That stalls its probe of the healthy member 3.
+        ("lossy-follower.probed", "packet loss", "does not respond"),
         # At member 2. Member 3 drops ICMPv6.
         ("peer-without-ndp", "server node3 cannot be reached", "server node2 first"),
         # At member 3, which restarts together with the leader, before it has acknowledged that leader's last entry.

@@ -99,11 +99,13 @@ _EXCEPTIONS = {
             "drops-long-packets",
             "leader-path-blocked",
             "locked-without-leader",
+            "lossy-follower.probed",
         ),
     },
     "drops": {
         "the dropped packets held the reason for a doubt": (
             "frozen-sole-voter",
+            "lossy-follower.probed",
             "lossy-leader.probed",
             "periodic-lock",
         ),
