@@ -79,6 +79,8 @@ from tests.support.paths import TEST_DATA
         ("syns-just-unanswered", "connection attempts to server 10.77.0.3 get no response", "no fault"),
         # At member 2, which loses a fifth of its packets. That stalls its probe of the healthy member 3.
         ("lossy-follower.probed", "packet loss", "does not respond"),
+        # At member 1, whose blackhole route to member 2 is removed just before the check ends.
+        ("route-just-restored", "had no route to server fd77::2", "firewall"),
         # At member 2. Member 3 drops ICMPv6.
         ("peer-without-ndp", "server node3 cannot be reached", "server node2 first"),
         # At member 3, which restarts together with the leader, before it has acknowledged that leader's last entry.

@@ -108,6 +108,7 @@ _EXCEPTIONS = {
             "lossy-follower.probed",
             "lossy-leader.probed",
             "periodic-lock",
+            "route-just-restored",
         ),
         "another description of the same fault": (
             "drops-long-packets",

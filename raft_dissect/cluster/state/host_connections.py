@@ -203,6 +203,7 @@ def _attempts(
         failure
         for failure in unreached
         if failure.kind in _ATTEMPTS and failure.times > 1 and failure.ended is None
+        if not view.missing_routes.ended or failure.last > view.missing_routes.ended  # it had no route to answer by
         if end_ns - failure.last.time_ns <= RECENT_NS
         and (failure.kind == "unresolved" or split(failure.address)[1] == port)
         if not _has_connected_since(failure, observations)
