@@ -81,6 +81,7 @@ cdef class Direction:
     cdef public long long stamp
     cdef public long long sent
     cdef public long long sent_end
+    cdef public long long recovery_point
     cdef public object zero_window
     cdef public long long timed
     cdef public long long timed_ns

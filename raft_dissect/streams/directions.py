@@ -171,6 +171,7 @@ class Direction:
         "ports",
         "reassembly",
         "records",
+        "recovery_point",
         "segments_at_loss",
         "sent",
         "sent_end",
@@ -244,6 +245,8 @@ class Direction:
         """Position of that packet's data."""
         self.sent_end = UNKNOWN
         """Position after that packet's data; not greater than `sent` if the data end at `reassembly.next`."""
+        self.recovery_point = UNKNOWN
+        """Position after all data that had been sent before the latest burst of retransmissions (RFC 6675)."""
         self.zero_window: ZeroWindow | None = None
         """The last zero window."""
         self.sent_last = False
@@ -305,8 +308,11 @@ class Direction:
             parts = (identification - self.identification) & 0xFFFF
             if _UNKNOWN < self.sent < position < end and parts * length <= position - self.sent:
                 return False
-        if not identification and _NO_STAMP != stamp == self.stamp and self.sent < self.sent_end <= position:
-            return True  # a burst of retransmissions shares one timestamp, and is sent in ascending order
+        # A burst of retransmissions shares one timestamp, and is sent in ascending order. New data may interrupt it.
+        is_in_burst = not identification and _NO_STAMP != stamp == self.stamp and self.sent_end <= position
+        is_ahead = self.sent < self.sent_end and position >= self.reassembly.next
+        if is_in_burst and (is_ahead or position < self.recovery_point):
+            return True
         elapsed_ns = time_ns - self.last_ns if file == self.last_file else 0
         return is_later(identification, stamp, self.identification, self.stamp, elapsed_ns)
 
@@ -316,6 +322,8 @@ class Direction:
         """Record a segment that is out of order or follows a hole; `later` is the result of `is_sent_later`."""
         if later is not False and position < self.timed:
             self.give_up_timing()  # Karn's algorithm: the ACK may be for either transmission
+        if later and stamp != self.stamp:
+            self.recovery_point = self.reassembly.next
         if later or (is_new and later is None):
             self.sent, self.sent_end = position, end
             self.remember(identification, stamp)

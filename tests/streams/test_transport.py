@@ -213,6 +213,15 @@ def test_a_burst_of_retransmissions_shares_one_timestamp() -> None:
     assert frames_of(run([*opening, *data, *data, *again, *again]), "retransmission") == [10, 11, 12]
 
 
+def test_new_data_may_interrupt_a_burst_of_retransmissions() -> None:
+    """Linux sends a new segment after a timeout, to detect whether the timeout was spurious (RFC 5682)."""
+    connection = Connection(*IPV6)
+    opening = [stamped(frame, 100) for frame in connection.opening()]
+    data = [stamped(connection.data(at, DATA[at : at + 100]), 100) for at in (0, 100, 200)]
+    again = [stamped(connection.data(at, DATA[at : at + 100]), 400) for at in (0, 300, 100, 200)]
+    assert frames_of(run([*opening, *data, *again, *again]), "retransmission") == [7, 9, 10]
+
+
 def test_without_identification_or_timestamp_only_a_long_delay_within_one_file_counts() -> None:
     connection = Connection()
     last = connection.data(200, DATA[200:300])
