@@ -117,7 +117,7 @@ _EXCEPTIONS = {
         ),
     },
     "IPv6": {
-        "a true finding is lost": ("blocking-switch.follower", "peer-drops-arp"),
+        "a true finding is lost": ("blocking-switch.follower",),
         "the translation leaves out the VPN's addresses": ("vpn-route",),
     },
 }

@@ -345,7 +345,7 @@ class _Address:
         """Whether the host's packets may come from the open sockets of a removed IPv6 address."""
         evidence = self._evidence
         active = (lost.alive or self._is_active(self._host, lost.place) for lost in failures)
-        if not (":" in self._host and evidence.sees_tcp and any(active)):
+        if not (":" in self._host and evidence.sees_tcp and any(active)) or self._is_exchanging(failures[0].place):
             return False
         others = (host for claim in self._claims[-1:] for host in evidence.hosts_at(claim.mac) if host != self._host)
         firsts = (
@@ -363,6 +363,12 @@ class _Address:
             return False  # other hosts show the same symptom, and one removed address does not explain that
         # Such sockets get no ACKs, so each stalls after its first new data.
         return not confirmed_ns and not evidence.opened_from(self._host, "sent").recurs()
+
+    def _is_exchanging(self, since: Place) -> bool:
+        """Whether Raft traffic has flowed in both directions since a failure, and still does."""
+        recently_ns = self._evidence.end.time_ns - self._evidence.timing.following_ns
+        flows = self._evidence.raft_from(self._name), self._evidence.raft_to(self._name)
+        return self._working_from(since.time_ns) is not None and all(flow.first_from(recently_ns) for flow in flows)
 
     def moved(self, successor: ServerName, lost: Unreached) -> Rebinding:
         """Return the period of a move that Raft traffic shows.
