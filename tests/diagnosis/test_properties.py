@@ -116,10 +116,7 @@ _EXCEPTIONS = {
             "peer-address-on-leader",
         ),
     },
-    "IPv6": {
-        "a true finding is lost": ("blocking-switch.follower",),
-        "the translation leaves out the VPN's addresses": ("vpn-route",),
-    },
+    "IPv6": {"a true finding is lost": ("blocking-switch.follower",)},
 }
 """By law and by reason: the recordings of `health` that are known to break it. Each must leave once it obeys."""
 

@@ -186,7 +186,7 @@ def _ipv6_text(data: bytes) -> bytes:
 def _translated(ethertype: bytes, data: bytes) -> tuple[bytes, bytes]:
     if ethertype == _ARP and data[14] == data[24] == _NETWORK:
         return _IPV6, _neighbour_discovery(data)
-    if ethertype == _IPV4 and data[12] == data[16] == _NETWORK:
+    if ethertype == _IPV4 and _NETWORK in (data[12], data[16]):
         return _IPV6, _ipv6_packet(data)
     return ethertype, data
 
@@ -197,7 +197,9 @@ def _ipv6_endpoints(data: bytes) -> bytes:
 
 
 def _packed_ipv6(ipv4: bytes) -> bytes:
-    return IPv6Address(ipv6_host(str(IPv4Address(ipv4)))).packed
+    """An address outside the cluster's network, such as a VPN's, is embedded as in RFC 6052."""
+    host = ipv6_host(str(IPv4Address(ipv4)))
+    return IPv6Address(host if ":" in host else f"64:ff9b::{host}").packed
 
 
 def _ipv6_header(source: bytes, destination: bytes, protocol: int, length: int, hops: int = 255) -> bytes:
