@@ -48,8 +48,8 @@ _TYPE_AND_CODE = slice(5, 7)
 """`ee_type` and `ee_code` in `struct sock_extended_err`."""
 _REJECTIONS = {socket.AF_INET: IPV4_REJECTIONS, socket.AF_INET6: IPV6_REJECTIONS}
 _ANCILLARY_BYTES = 256
-_RECEIVED_BYTES = slice(128, 136)
-"""`tcpi_bytes_received` in `struct tcp_info`."""
+_DATA_SEGMENTS = slice(152, 156)
+"""`tcpi_data_segs_in` in `struct tcp_info`, which includes those that arrived out of order."""
 _RETRANSMISSIONS = slice(100, 104)
 """`tcpi_total_retrans`, which includes SYNs."""
 _MOST_ALIVE_FIRST: tuple[ProbeOutcome, ...] = (
@@ -173,6 +173,7 @@ def _probe(endpoint: str, seconds: float, issuers: list[bytes], api: Api | None)
         socket.inet_pton(family, host.partition("%")[0])  # otherwise `connect` would look up a malformed address
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, PROBE_MSS)
         connection.setsockopt(*_RECEIVE_ERRORS[family], 1)
+        _keep_alive(connection)
         connection.settimeout(seconds)
         try:
             connection.connect((host, int(port)))
@@ -189,6 +190,13 @@ def _probe(endpoint: str, seconds: float, issuers: list[bytes], api: Api | None)
         mtu = failing_mtu(family, (host, int(port)), _context(), completes=api is not None)
         return found._replace(failing_mtu=mtu)
     return None
+
+
+def _keep_alive(connection: socket.socket) -> None:
+    """Send a keep-alive after each second of silence. Nothing else repeats a lost reset, which looks like a hang."""
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for option in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL):
+        connection.setsockopt(socket.IPPROTO_TCP, option, 1)
 
 
 def _has_source_address(family: socket.AddressFamily, host: str, port: int) -> bool:
@@ -286,7 +294,7 @@ def _after_timeout(connection: socket.socket) -> ProbeOutcome:
 
 
 def _has_received(connection: socket.socket) -> bool:
-    return _tcp_counter(connection, _RECEIVED_BYTES) > 1  # the SYN may count as one
+    return _tcp_counter(connection, _DATA_SEGMENTS) > 0
 
 
 def _tcp_counter(connection: socket.socket, field: slice) -> int:

@@ -15,6 +15,7 @@ from raft_dissect.observed.activity import PAUSE_NS, Activity, ExpectedHeartbeat
 from raft_dissect.observed.client_activity import ClientActivity
 from raft_dissect.observed.hardware import HardwareAddresses
 from raft_dissect.observed.neighbours import NeighbourRequests
+from raft_dissect.observed.probes import CapturedProbes
 from raft_dissect.util.addresses import split
 from raft_dissect.util.percentiles import Histogram
 from raft_dissect.util.units import NEVER_NS
@@ -459,6 +460,7 @@ class Observations:
         self.hosts: dict[str, Activity] = {}
         """The periods in which each host sent TCP packets, counting only packets captured on an interface."""
         self.neighbours = NeighbourRequests()
+        self.probes = CapturedProbes()
         self.hardware = HardwareAddresses()
         """The MAC addresses to which packets for each host are sent."""
         self.sources = HardwareAddresses()

@@ -147,6 +147,11 @@ class Connection:
             return False
         return not (observed.sent.last_ns or observed.served.last_ns)
 
+    def ignore_as_probe(self) -> None:
+        """Ignore the connection, but keep it on the slow path until the next `update_fast_mode`."""
+        self.ignored = True
+        self.there.fast_mode = self.back.fast_mode = NOTHING
+
     def update_fast_mode(self) -> None:
         """Update which segments of both directions the fast path may take."""
         there, back = self.there, self.back

@@ -404,9 +404,10 @@ class Engine:
             direction = self._open(segment.key, direction, place, direction.connection.there.stream.number)
         connection = direction.connection
         if flags & SYN and segment.is_probe:
-            connection.ignored = True
-            connection.update_fast_mode()
-            self._notices.probed(direction.stream.source, direction.stream.destination.host, place.time_ns)
+            connection.ignore_as_probe()
+            self._notices.probed(direction.stream.source, direction.stream.destination, place.time_ns)
+        elif connection.ignored and (segment.length or flags & RST):
+            self._note_probe_response(direction)
         # A traced process also sees a connection end on a timeout, which does not prove that the peer is up.
         if not (flags & (FIN | RST) and segment.has_synthesized_header and self.observations.sees_tcp):
             direction.host.note_packet(place)
@@ -418,6 +419,11 @@ class Engine:
             return
         if not connection.ignored and not connection.closed:
             self._take(direction, segment, place)
+
+    def _note_probe_response(self, direction: Direction) -> None:
+        """Leave a probe's connection to the fast path only once the target has responded."""
+        if self.observations.probes.note_sent(direction.stream.source, direction.stream.destination):
+            direction.connection.update_fast_mode()
 
     def _take(self, direction: Direction, segment: Segment, place: Place) -> None:
         flags = segment.flags

@@ -73,7 +73,6 @@ class Notices:
         self._resolutions: dict[tuple[str, str], _Resolution] = {}  # by (requester, target)
         self._last_request_ns: dict[str, int] = {}  # when each host last sent a request, which shows that it is up
         self._probed_ns: dict[str, int] = {}  # when each host last sent a probe of `health`
-        self._probes: dict[tuple[str, str], tuple[int, int]] = {}  # the latest time and source port, by both hosts
 
     def feed(self, packet: Packet) -> None:
         """Process a packet."""
@@ -117,23 +116,22 @@ class Notices:
             if sources.mac_of(host) != mac:
                 sources.note(host, Claim(_place_of(packet), mac, is_unsolicited=False))
 
-    def probed(self, source: Endpoint, target: str, time_ns: int) -> None:
+    def probed(self, source: Endpoint, target: Endpoint, time_ns: int) -> None:
         """Record a probe of `health`, which probes all members at once.
 
         Neighbour requests cannot be marked like probes. So no series of this host begins during the round.
         """
         self._probed_ns[source.host] = time_ns
-        self._probes[source.host, target] = time_ns, source.port
         trim(self._probed_ns, _MAX_ASKED)
-        trim(self._probes, _MAX_ASKED)
+        self._observed.probes.note_opened(source, target, time_ns)
         for key, resolution in [*self._resolutions.items()]:
             if key[0] == source.host and resolution.times < _UNANSWERED_REQUESTS:
                 del self._resolutions[key]
 
     def _recent_probe_port(self, requester: str, target: str, time_ns: int) -> int | None:
         """Return the source port of a probe between two hosts that may still cause packets."""
-        probe = self._probes.get((requester, target))
-        return probe[1] if probe is not None and time_ns - probe[0] <= _VERIFYING_NS else None
+        probe = self._observed.probes.latest(requester, target)
+        return probe.source_port if probe is not None and time_ns - probe.time_ns <= _VERIFYING_NS else None
 
     def _claims(self, host: bytes, mac: bytes, place: Place, *, is_unsolicited: bool) -> None:
         if any(host) and any(mac):

@@ -95,17 +95,11 @@ _EXCEPTIONS = {
             "mid-transfer.follower",
             "voter-removed",
         ),
-        "the observer's own fault shows late, or only at times": (
-            "drops-long-packets",
-            "leader-path-blocked",
-            "locked-without-leader",
-            "lossy-follower.probed",
-        ),
+        "the observer's own fault shows late, or only at times": ("leader-path-blocked", "locked-without-leader"),
     },
     "drops": {
         "the dropped packets held the reason for a doubt": (
             "frozen-sole-voter",
-            "lossy-follower.probed",
             "lossy-leader.probed",
             "periodic-lock",
             "route-just-restored",

@@ -154,6 +154,40 @@ with socket.create_server(("127.0.0.1", 9000)):
         assert subprocess.check_output([*network.command(1), sys.executable, "-c", script], text=True) == "timeout\n"
 
 
+_PROBE_WITH_LOSS = """
+import socket, threading
+from raft_dissect.host.probes import probe
+from raft_dissect.values import Member
+
+def serve():
+    connection = listener.accept()[0]
+    connection.recv(1)
+    {response}
+
+listener = socket.create_server(("127.0.0.1", 9000))
+threading.Thread(target=serve, daemon=True).start()
+print(probe([Member("127.0.0.1:9000", "voter")], 3)[0].outcome)
+"""
+
+
+@needs_clusters()
+@pytest.mark.parametrize(
+    ("response", "lost"),
+    [
+        ("connection.close()", ("--tcp-flags", "RST,ACK", "RST,ACK")),  # the reply to a keep-alive has no ACK flag
+        ("connection.send(bytes(700)); threading.Event().wait()", ("-m", "length", "--length", "600:65535")),
+    ],
+    ids=["reset", "first segment"],
+)
+def test_a_server_whose_response_is_partly_lost_has_responded(response, lost):
+    command = sys.executable, "-c", _PROBE_WITH_LOSS.format(response=response)
+    with Network() as network:
+        network.add(1)
+        subprocess.run([*network.command(1), "ip", "link", "set", "lo", "gso_max_segs", "1"], check=True)
+        network.firewall(1, "-p", "tcp", "--sport", "9000", *lost, "-j", "DROP")
+        assert subprocess.check_output([*network.command(1), *command], text=True) == "responded\n"
+
+
 _PROBE_ACROSS = """
 import sys
 from raft_dissect.host.probes import probe

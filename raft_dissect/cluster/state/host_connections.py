@@ -10,7 +10,7 @@ from raft_dissect.cluster.thresholds import IN_FLIGHT_NS, MIN_REFUSALS, RECENT_N
 from raft_dissect.observed.client_activity import LONG_NS
 from raft_dissect.observed.saturation import MIN_TRANSFER_BYTES
 from raft_dissect.observed.slow_writes import SLOW_NS
-from raft_dissect.util.addresses import canonical, is_loopback, split
+from raft_dissect.util.addresses import canonical, is_loopback, port_number, split
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
     waits = {name: wait_ns for name, wait_ns in _client_waits(evidence, inspected) if name != view.server}
     return view._replace(
-        probes=_conclusive_probes(view, attempts),
+        probes=_conclusive_probes(view._replace(probes=(*_as_captured(view, facts, observations),)), attempts),
         attempts=attempts,
         transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name, wait_ns in waits.items() if wait_ns >= _SHORT_NS),
@@ -58,13 +58,19 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     )
 
 
+def _as_captured(view: HostView, facts: ClusterFacts, observations: Observations) -> Iterator[tuple[ServerName, Probe]]:
+    """Yield the probes. One has not stalled if its response reached this host, which then dropped it."""
+    members, begun_ns = dict(facts.listed), view.place.time_ns - _SHORT_NS  # later probes had no time to stall
+    for name, probe in view.probes:
+        hosts, port = members[name].hosts if probe.outcome == "stalled" else (), port_number(probe.address) or 0
+        is_answered = any(observations.probes.was_answered(canonical(host), port, begun_ns) for host in hosts)
+        yield name, probe._replace(outcome="responded") if is_answered else probe
+
+
 def _conclusive_probes(view: HostView, attempts: Attempts) -> tuple[tuple[ServerName, Probe], ...]:
     """Omit the failures that the host may have caused. What it does to its server's packets, it may do to probes."""
     own_doing = {"timeout"} if attempts.ignored or attempts.dropped_locally else set()
     own_doing |= {"refused", "rejected"} if attempts.rejected_locally else set()
-    of_peers = [probe.outcome for name, probe in view.probes if name != view.server]
-    is_dropping = attempts.failing and not attempts.is_resetting and view.own_probe == "responded"
-    own_doing |= {"stalled"} if is_dropping and len(of_peers) > 1 and {*of_peers} == {"stalled"} else set()
     untested = *attempts.unsent, *attempts.unresolved
     return tuple(
         (name, probe) for name, probe in view.probes if probe.outcome not in own_doing and name not in untested

@@ -9,7 +9,6 @@ from raft_dissect.cluster.network.loss_rates import may_be_own_loss
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.host_connections import with_connections
 from raft_dissect.cluster.state.hosts import is_sending
-from raft_dissect.cluster.state.losses import lossy_links
 from raft_dissect.cluster.state.rosters import listed_servers
 from raft_dissect.cluster.thresholds import QUEUED_SECONDS, RECENT_NS, STABLE_NS
 from raft_dissect.util.addresses import split
@@ -133,16 +132,11 @@ def _missing_routes(facts: ClusterFacts, view: HostView) -> MissingRoutes:
 
 
 def _may_be_loss(facts: ClusterFacts, view: HostView, peer: ServerName, evidence: Evidence) -> bool:
-    """Whether lost packets may explain a failed probe: the peer does work, or the probing host's link is lossy.
-
-    A follower's only busy link is that to the leader, so only a proven fault of that link counts.
-    """
+    """Whether lost packets may explain a failed probe: the peer does work, or the probing leader's link is lossy."""
     leader, probed_ns = facts.current_leader and facts.current_leader.leader, view.place.time_ns
-    if is_sending(facts, peer):
+    if leader is not None and leader == view.server and may_be_own_loss(leader, peer, probed_ns, probed_ns, evidence):
         return True
-    if leader is None or leader != view.server:
-        return any(not fault.ended and view.server in fault[:2] for fault in lossy_links(facts, evidence))
-    return may_be_own_loss(leader, peer, probed_ns, probed_ns, evidence)
+    return is_sending(facts, peer)
 
 
 def _same_address(listed: Sequence[ListedServer]) -> tuple[ServerName, ...]:
