@@ -85,7 +85,6 @@ _EXCEPTIONS = {
             "blocking-switch.follower",
             "leaders-crash",
             "lossy-leader.probed",
-            "outbound-icmp",
             "peer-firewall-resets",
             "restart-with-leader",
         ),

@@ -16,6 +16,7 @@ from tests.support.build.tcp_fields import sent_at
 from tests.support.build.transformations import by_time, tcp_of
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
+from tests.support.statements import Statements
 
 
 @pytest.mark.parametrize("seconds", [5, 15])
@@ -80,6 +81,16 @@ def health_with_drops(name, begin, end, folder):
 @pytest.mark.parametrize("name", ["outbound-rejected", "outbound-icmp", "prohibited-by-rule"])
 def test_a_brief_drop_does_not_move_the_blame_from_a_hosts_firewall_to_its_peers(tmp_path, name):
     assert "the outbound rules of its own firewall" in health_with_drops(name, 1.5, 2, tmp_path)
+
+
+@pytest.mark.parametrize("name", ["outbound-rejected", "prohibited-by-rule"])
+def test_continuous_drops_do_not_move_the_blame_from_a_hosts_firewall_to_its_peers(tmp_path, name):
+    blocks = rewriting.read(TEST_DATA / "services" / f"{name}.pcapng.xz")
+    first, last = rewriting.span(blocks)
+    for time_ns in range(first + 50_000_000, last, 300_000_000):
+        blocks = rewriting.with_drops(blocks, time_ns, time_ns + 1_000_000)
+    found = Statements(rewriting.write(blocks, tmp_path / "drops.pcapng"))
+    assert (found.state, [str(finding) for finding in found.findings if finding.severity != "note"]) == ("unknown", [])
 
 
 def test_refusals_during_a_drop_do_not_implicate_the_hosts_firewall(tmp_path):

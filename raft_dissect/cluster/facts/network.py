@@ -126,6 +126,11 @@ class Unreached(NamedTuple):
     is_prohibited: bool = False
     """Whether the latest of those failed with EACCES or EPERM: by a rule on its own host, or by an ICMPv6 error."""
 
+    @property
+    def is_denied(self) -> bool:
+        """Whether the attempts were refused or prohibited, as a firewall rule on either host can do."""
+        return self.kind == "refused" or self.is_prohibited
+
     def __repr__(self) -> str:
         return brief(self, "sender", "receiver", "kind", "address", "times")
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.causes import Episode, attempts
+from raft_dissect.cluster.state.observer import may_be_local
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.sessions import between_refusals, with_unseen_exits
 from raft_dissect.cluster.timing import SLOWEST, timing
@@ -240,7 +241,8 @@ class _Server:
         System calls show no MAC addresses, and the server's own connections fail before they reach a process. But a
         conflict over one follower's address would not explain why there is no leader.
         """
-        return not self._may_be_observer(refusal) and (self._evidence.sees_tcp or self._lacks_leader(refusal))
+        is_doubtful = may_be_local(refusal, self._facts) if self._evidence.sees_tcp else not self._lacks_leader(refusal)
+        return not (is_doubtful or self._may_be_observer(refusal))
 
     def _may_be_observer(self, refusal: Unreached) -> bool:
         """Whether the connecting host may be this member itself, which still dials an address that it has lost.

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts.hosts import Attempts, HostView
+from raft_dissect.cluster.state.observer import would_show
 from raft_dissect.cluster.state.writes import is_recent, least_round_trip
-from raft_dissect.cluster.thresholds import IN_FLIGHT_NS, MIN_REFUSALS, RECENT_NS
+from raft_dissect.cluster.thresholds import MIN_REFUSALS, RECENT_NS
 from raft_dissect.observed.client_activity import LONG_NS
 from raft_dissect.observed.saturation import MIN_TRANSFER_BYTES
 from raft_dissect.observed.slow_writes import SLOW_NS
@@ -102,7 +103,7 @@ def _rejected_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) -
     if view.server is None or not evidence.sees_tcp:
         return ()
     own = [lost for lost in facts.unreached if lost.sender == view.server]
-    denied = (lost for lost in own if (lost.kind == "refused" or lost.is_prohibited) and _would_show(lost, evidence))
+    denied = (lost for lost in own if lost.is_denied and would_show(lost, evidence))
     refusing = (lost.receiver for lost in denied if lost.traced >= MIN_REFUSALS and lost.receiver not in view.unrouted)
     captured, here = {lost.receiver for lost in own if lost.captured}, evidence.hosts(view.server)
     rebound = {*view.misled, *(found.server for found in facts.rebindings)}  # this host may have taken that address
@@ -117,12 +118,6 @@ def _rejected_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) -
     is_rejected = any(name in names and probe.outcome == "rejected" for name, probe in view.probes)
     is_captured = any(facts.last_seen(name) or evidence.packets(name).first_from(0) for name in names)
     return names if is_rejected or is_captured else ()
-
-
-def _would_show(failure: Unreached, evidence: Evidence) -> bool:
-    """Whether the capture was complete around the first or the last of some failed attempts."""
-    times = failure.place.time_ns, failure.last.time_ns
-    return any(not evidence.drops.within(time_ns - IN_FLIGHT_NS, time_ns + IN_FLIGHT_NS) for time_ns in times)
 
 
 def _dropped_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:

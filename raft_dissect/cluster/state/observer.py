@@ -24,7 +24,7 @@ from raft_dissect.values import Place
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, Election, Rebinding, ServerName, Silence
+    from raft_dissect.cluster.facts import ClusterFacts, Election, Rebinding, ServerName, Silence, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.causes import Episode
     from raft_dissect.cluster.state.links import Outage
@@ -140,11 +140,28 @@ def _bypasses_capture(name: ServerName, since_ns: int, evidence: Evidence) -> bo
     return evidence.raft_to(name).sustained_from(since_ns, evidence.timing.following_ns) is not None
 
 
+def may_be_local(failure: Unreached, facts: ClusterFacts) -> bool:
+    """Whether the sender's own firewall may deny its connections: several peers seem to, and no packet shows it.
+
+    A single such peer is more likely to be behind another interface.
+    """
+    own = (lost for lost in facts.unreached if lost.sender == failure.sender and not lost.captured)
+    denying = {lost.receiver for lost in own if lost.is_denied}
+    return facts.sees_tcp and failure.is_denied and not failure.captured and len(denying) > 1
+
+
+def would_show(failure: Unreached, evidence: Evidence) -> bool:
+    """Whether the capture was complete around the first or the last of some failed attempts."""
+    times, margin_ns = (failure.place.time_ns, failure.last.time_ns), thresholds.IN_FLIGHT_NS
+    return any(not evidence.drops.within(time_ns - margin_ns, time_ns + margin_ns) for time_ns in times)
+
+
 def _without_dropped(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
     unreached = (
         failure
         for failure in facts.unreached
         if failure.kind not in _FROM_SILENCE or observable(failure.place, failure.ended or failure.last, evidence)
+        if would_show(failure, evidence) or not may_be_local(failure, facts)
     )
     silences = []
     for silence in facts.silences:
