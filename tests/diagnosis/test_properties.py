@@ -85,7 +85,6 @@ _EXCEPTIONS = {
             "blocking-switch.follower",
             "leaders-crash",
             "lossy-leader.probed",
-            "peer-firewall-resets",
             "restart-with-leader",
         ),
         "a leadership that no message shows is not kept": (

@@ -265,7 +265,7 @@ class _Server:
         return is_rapid or bool(evidence.raft_from(refusal.sender).within(first_ns - self._timing.campaign_ns, last_ns))
 
     def _keeps_sending(self, refusal: Place, ended: Place | None) -> bool:
-        """Whether the server's host still sends to a peer, and a connection from before a refusal is still in use.
+        """Whether a connection that the server's host had opened to a peer before a refusal is still in use.
 
         Inside TLS, such a connection is recognized as the server's own only after several messages.
         """
@@ -276,14 +276,13 @@ class _Server:
         routes = [route for peer in peers for route in evidence.routes(peer, self._name)]
         after_ns = refusal.time_ns + thresholds.IN_FLIGHT_NS
         # An exit would have reset the connection, whichever side used it.
-        is_used = any(
+        return any(
             held.is_established
             and (held.accepted or refusal) <= refusal
             and max(held.sent.last_ns, held.served.last_ns) > after_ns
             for route in routes
             for held in route.open
         )
-        return is_used and any(sent.first_from(after_ns) for route in routes for sent in route.timelines("sent"))
 
     @cached_property
     def _exits(self) -> dict[SilentPeriod, Place]:
