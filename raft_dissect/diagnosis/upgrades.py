@@ -18,7 +18,7 @@ from raft_dissect.values.host import HEARTBEAT_ROUND_SECONDS, JOINING, NodeRecor
 from raft_dissect.wire.errors import MalformedError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Container, Iterator, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
@@ -88,6 +88,17 @@ def offline_members(facts: ClusterFacts) -> Iterator[Finding]:
                 servers=(name,),
                 evidence=(place,),
             )
+    yield from _past_marks(facts, explained | {names.get(record.address) for record in unexplained})
+
+
+def _past_marks(facts: ClusterFacts, offline: Container[ServerName | None]) -> Iterator[Finding]:
+    """Report the members that were marked offline earlier in the capture, unless an absence shows why."""
+    for view in facts.hosts[:1]:
+        for name, back in view.back_online:
+            if name not in offline and not facts.absences_of(name, view.first, back):
+                text = Description(f"{server(name)} was marked offline", "it responds to the API heartbeats again")
+                advice = Advice("check its daemon's log and its link, unless a restart was planned")
+                yield Finding.of("warning", "member_offline", text, advice, (name,), (view.first,), back)
 
 
 def unaccounted_members(facts: ClusterFacts) -> Step | None:

@@ -9,7 +9,7 @@ from raft_dissect.util.reprs import brief, counts
 from raft_dissect.values.members import Member  # noqa: TC001 - `capture/host_records.py` evaluates the annotations
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from raft_dissect.values.messages import Place
 
@@ -310,6 +310,8 @@ class Inspection(NamedTuple):
     """The addresses that refused an earlier probe, and have not responded since."""
     pause: tuple[Place, Place] | None = None
     """The last pause of the local process that has ended: the inspections that first showed it, and its end."""
+    back_online: tuple[tuple[str, Place], ...] = ()
+    """The members that LXD or Incus had marked offline, by address, and when the mark was gone."""
 
     def followed_by(self, facts: HostFacts, place: Place) -> Inspection:
         """Return the next inspection of the same host."""
@@ -322,7 +324,23 @@ class Inspection(NamedTuple):
         pause = (paused[-1], place) if paused and not facts.is_paused else self.pause
         if not facts.records:  # other writes have displaced the last heartbeat from the end of the log
             facts = facts._replace(heartbeat_overdue_seconds=self.facts.heartbeat_overdue_seconds)
-        return Inspection(facts, self.first, place, restored, reopened, earlier, refused.difference(back), pause)
+        return self._replace(
+            facts=facts,
+            place=place,
+            restored=restored,
+            reopened=reopened,
+            earlier=earlier,
+            refusing=refused.difference(back),
+            pause=pause,
+            back_online=tuple((dict(self.back_online) | dict.fromkeys(_back_online(earlier, facts), place)).items()),
+        )
+
+
+def _back_online(earlier: Sequence[tuple[HostFacts, Place]], facts: HostFacts) -> list[str]:
+    """Return the members that are online in the latest rows of `nodes`, but were offline in the rows before."""
+    before = next((found.records for found, _ in reversed(earlier) if found.records), ())
+    offline = {record.address for record in before if record.offline_seconds}
+    return [record.address for record in facts.records if record.address in offline and not record.offline_seconds]
 
 
 def newest_members(inspections: Iterable[Inspection]) -> tuple[Member, ...]:

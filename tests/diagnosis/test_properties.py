@@ -82,7 +82,6 @@ _ALWAYS = {
 _EXCEPTIONS = {
     "prefix": {
         "a verdict on less than the 4 s for which `health` watches": (
-            "blocking-switch.follower",
             "leaders-crash",
             "lossy-leader.probed",
             "restart-with-leader",

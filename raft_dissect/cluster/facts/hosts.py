@@ -121,6 +121,8 @@ class HostView(NamedTuple):
     """The voters that this host fails to reach by name, while its leader sends from an address that no name has."""
     past_pause: tuple[Place, Place] | None = None
     """When the local process was seen to be paused, and then to run again."""
+    back_online: tuple[tuple[ServerName, Place], ...] = ()
+    """The members that LXD or Incus had marked offline, and when the mark was gone."""
     slow_to_answer: tuple[ServerName, ...] = ()
     """The peers that have behaved like those of `unanswering` for a second, which is too short to be sure."""
 

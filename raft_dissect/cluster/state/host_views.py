@@ -89,6 +89,7 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
     return view._replace(
         young_seconds=young_seconds,
         past_pause=inspection.pause,
+        back_online=tuple((names[address], since) for address, since in inspection.back_online if address in names),
         missing_routes=MissingRoutes(peers, faulty.lacks_carrier, ended),
         slow_peers=_slow_peers(facts, names),
         shadowed=tuple(names[address] for address in facts.shadowed if address in names),
