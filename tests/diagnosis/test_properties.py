@@ -99,13 +99,8 @@ _EXCEPTIONS = {
             "frozen-sole-voter",
             "lossy-leader.probed",
             "periodic-lock",
-            "route-just-restored",
         ),
-        "another description of the same fault": (
-            "drops-long-packets",
-            "large-inbound.probed",
-            "peer-address-on-leader",
-        ),
+        "another description of the same fault": ("drops-long-packets",),
     },
     "IPv6": {"a true finding is lost": ("blocking-switch.follower",)},
 }

@@ -137,6 +137,11 @@ class HostView(NamedTuple):
         return () if self.missing_routes.ended else self.missing_routes.peers
 
     @property
+    def unreachable(self) -> tuple[ServerName, ...]:
+        """The members for which no packet leaves the host, because it lacks a route or has their address itself."""
+        return (*self.unrouted, *self.shadowed)
+
+    @property
     def has_slow_link(self) -> bool:
         """Whether the paths to several peers are slow, which points at this host rather than at them."""
         return len(self.slow_peers) > 1

@@ -218,7 +218,7 @@ def _attempts(
     unresolved = {
         to for to in peers for at in here if observations.neighbours.is_unanswered(at, to, end_ns - RECENT_NS)
     }
-    routed = {host: name for host, name in peers.items() if name not in view.unrouted and host not in unresolved}
+    routed = {host: name for host, name in peers.items() if name not in view.unreachable and host not in unresolved}
     unheard = _unheard(port, observations)
     answered = {client for client, listener in unheard if listener in here}
     other_mac = _other_mac(here, observations)

@@ -77,8 +77,17 @@ def link_faults(facts: ClusterFacts, failed: Sequence[Outage], evidence: Evidenc
     failed = [outage for outage in failed if not any(_is_unrouted(outage, facts, view) for view in facts.hosts)]
     losses = lossy_links(facts, evidence)
     found = (*losses, *_blocked_links(facts, failed, losses, evidence))
+    found = tuple(fault._replace(is_selective=True) if _passes_probes(fault, facts) else fault for fault in found)
     faults = [fault for fault in found if not any(_is_misaddressed(fault, doubt) for doubt in facts.rebindings)]
     return tuple(sorted(with_forgotten(faults, facts.unreached, evidence), key=lambda fault: fault.place))
+
+
+def _passes_probes(fault: LinkFault, facts: ClusterFacts) -> bool:
+    """Whether one end of a link that still fails got a response to a probe of the other, made during the fault."""
+    since_ns = fault.place.time_ns + thresholds.HANDSHAKE_NS
+    views = (view for view in facts.hosts if view.server in fault[:2] and view.place.time_ns >= since_ns)
+    is_answered = any(view.responds(end) for view in views for end in fault[:2] if end != view.server)
+    return is_answered and fault.ended is None and fault.kind != "loss"
 
 
 def _is_unrouted(outage: Outage, facts: ClusterFacts, view: HostView) -> bool:
@@ -87,9 +96,9 @@ def _is_unrouted(outage: Outage, facts: ClusterFacts, view: HostView) -> bool:
     if view.server not in ends:
         return False
     peers, _, restored = view.missing_routes
-    if restored is not None and outage.ended is not None:
+    if restored is not None and (outage.ended is not None or outage.last < restored):
         return outage.first < restored and any(end in peers for end in ends)
-    return outage.ended is None and (any(end in view.unrouted for end in ends) or lacks_address(facts, view))
+    return outage.ended is None and (any(end in view.unreachable for end in ends) or lacks_address(facts, view))
 
 
 def without_listen_overflows(failures: Sequence[Unreached], evidence: Evidence) -> tuple[Unreached, ...]:
