@@ -81,25 +81,12 @@ _ALWAYS = {
 """By law: parts of the names of the captures that are in every sample, because each tests a rule of its own."""
 _EXCEPTIONS = {
     "prefix": {
-        "a verdict on less than the 4 s for which `health` watches": (
-            "leaders-crash",
-            "lossy-leader.probed",
-            "restart-with-leader",
-        ),
-        "a leadership that no message shows is not kept": (
-            "back-after-probe",
-            "frozen-sole-voter",
-            "mid-transfer.follower",
-            "voter-removed",
-        ),
+        "a verdict on less than the 4 s for which `health` watches": ("lossy-leader.probed", "restart-with-leader"),
+        "a leadership that no message shows is not kept": ("back-after-probe", "mid-transfer.follower"),
         "the observer's own fault shows late, or only at times": ("leader-path-blocked", "locked-without-leader"),
     },
     "drops": {
-        "the dropped packets held the reason for a doubt": (
-            "frozen-sole-voter",
-            "lossy-leader.probed",
-            "periodic-lock",
-        ),
+        "the dropped packets held the reason for a doubt": ("lossy-leader.probed", "periodic-lock"),
         "another description of the same fault": ("drops-long-packets",),
     },
     "IPv6": {"a true finding is lost": ("blocking-switch.follower",)},

@@ -159,12 +159,13 @@ def _refuses_another_source(name: ServerName, own: ServerName, evidence: Evidenc
 
 
 def _client_waits(evidence: Evidence, inspected: Inspected) -> Iterator[tuple[ServerName, int]]:
-    """Yield the members whose new clients wait although TCP works and the capture is complete, and for how many ns."""
+    """Yield the members whose new clients wait although TCP works, and for how many ns."""
     waits: dict[ServerName | None, list[tuple[int, int]]] = {}
     for connection, asked in inspected.observations.clients.leader_requests.unanswered():
         until_ns = (connection.end.place if connection.end else evidence.end).time_ns
-        is_waiting = until_ns - asked.time_ns >= SECOND_NS and evidence.end.time_ns - until_ns <= _SHORT_NS
-        if is_waiting and not evidence.drops.first_from(asked.time_ns):
+        if dropped := evidence.drops.first_from(asked.time_ns):  # it may hold the response, so the wait proves nothing
+            until_ns = min(until_ns, dropped.time_ns, asked.time_ns + _SHORT_NS - 1)
+        if until_ns - asked.time_ns >= SECOND_NS and evidence.end.time_ns - until_ns <= _SHORT_NS:
             waits.setdefault(evidence.directory.at(str(connection.server)), []).append((asked.time_ns, until_ns))
     failing = {split(lost.address)[0] for lost in inspected.unreached if lost.ended is None}
     for name, periods in waits.items():

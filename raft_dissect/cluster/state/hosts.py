@@ -147,7 +147,9 @@ def is_uncontacted(facts: ClusterFacts, view: HostView) -> bool:
         return False
     if may_be_electing(facts, view) and not view.attempts.is_turned_away:
         return False
-    return has_responding_quorum(facts, view) and view.place.time_ns - process.started_ns >= facts.timing.reconnect_ns
+    is_due = (facts.end or view.place).time_ns - view.first.time_ns >= facts.timing.following_ns
+    is_settled = view.place.time_ns - process.started_ns >= facts.timing.reconnect_ns
+    return is_due and is_settled and has_responding_quorum(facts, view)
 
 
 def is_blocked(facts: ClusterFacts, view: HostView) -> bool:

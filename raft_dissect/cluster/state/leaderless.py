@@ -76,6 +76,8 @@ def _has_session(view: HostView, voter: ServerName, evidence: Evidence) -> bool:
     """
     if view.server is None or not any(view.is_connected_to(probe) for name, probe in view.probes if name == voter):
         return False
+    if voter in view.slow_to_answer or evidence.end.time_ns - view.first.time_ns < thresholds.UNANSWERED_NS:
+        return False
     recently = evidence.end.time_ns - thresholds.STABLE_NS, evidence.end.time_ns
     opened = (evidence.at_port(to, "accepted", by).starts(*recently) for to, by in permutations((view.server, voter)))
     return any(len(places) <= thresholds.MIN_REFUSALS for places in opened)
