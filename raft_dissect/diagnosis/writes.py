@@ -92,7 +92,8 @@ def _held_lock(
     if is_written and run.released is None:
         return None  # clients that the capture does not show are writing
     is_recent = run.released is None and holder is None and end.time_ns - latest.place.time_ns <= WRITING_NS
-    is_ongoing = (is_held or is_recent) and not _is_deposed(facts, name, latest.place)
+    may_be_released = _is_deposed(facts, name, latest.place) or evidence.drops.first_from(latest.place.time_ns)
+    is_ongoing = (is_held or is_recent) and not may_be_released
     failed = f'{counted(run.times, "statement")} failed with "database is locked"'
     if not run.succeeded:
         failed += ", and no write succeeded"

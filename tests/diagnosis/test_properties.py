@@ -85,10 +85,7 @@ _EXCEPTIONS = {
         "a leadership that no message shows is not kept": ("back-after-probe", "mid-transfer.follower"),
         "the observer's own fault shows late, or only at times": ("leader-path-blocked", "locked-without-leader"),
     },
-    "drops": {
-        "the dropped packets held the reason for a doubt": ("lossy-leader.probed", "periodic-lock"),
-        "another description of the same fault": ("drops-long-packets",),
-    },
+    "drops": {"another description of the same fault": ("drops-long-packets",)},
     "IPv6": {"a true finding is lost": ("blocking-switch.follower",)},
 }
 """By law and by reason: the recordings of `health` that are known to break it. Each must leave once it obeys."""

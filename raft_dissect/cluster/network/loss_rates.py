@@ -41,5 +41,6 @@ def may_be_own_loss(name: ServerName, peer: ServerName, first_ns: int, last_ns: 
         if name in (client, listener) and peer not in (client, listener):
             losses = by_peer.setdefault(listener if client == name else client, [])
             losses += (loss for loss in route.losses if loss.place.time_ns in period)
-    lossy = sum((loss_rate(losses, LOSSY_SECONDS) or 0) >= _STALLING_RATE for losses in by_peer.values())
+    least_seconds = LOSSY_SECONDS - bool(evidence.drops.within(period.start, last_ns))  # a drop may hide one
+    lossy = sum((loss_rate(losses, least_seconds) or 0) >= _STALLING_RATE for losses in by_peer.values())
     return lossy > 1 or lossy == len(by_peer) == 1
