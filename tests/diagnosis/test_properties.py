@@ -51,9 +51,16 @@ _ALWAYS = {
         "35632-",
         "35730-",
         "37762-",
+        "blocking-switch.follower",
+        "drops-long-packets",
+        "frozen-sole-voter",
+        "leaders-crash",
+        "outbound-icmp",
+        "peer-firewall-resets",
+        "voter-removed",
     ),
     "member list": ("27007-", "27014-", "35323-", "44031-"),
-    "IPv6": ("11225-", "15100-", "35620-", "s8-reorder10-canon-0.18.1."),
+    "IPv6": ("11225-", "15100-", "35620-", "s8-reorder10-canon-0.18.1.", "peer-drops-arp"),
     "drops": (
         "s9-canon0.18.1+cowsql",
         "commits-what-is-lost",
@@ -76,17 +83,23 @@ _ALWAYS = {
         "new-address-ipv6",
         "virtual-address-slow-timers",
         "two-hung-voters",
+        "frozen-sole-voter",
+        "large-inbound.probed",
+        "lossy-leader.probed",
+        "peer-address-on-leader",
+        "periodic-lock",
+        "route-just-restored",
     ),
 }
 """By law: parts of the names of the captures that are in every sample, because each tests a rule of its own."""
 _EXCEPTIONS = {
     "prefix": {
-        "a verdict on less than the 4 s for which `health` watches": ("lossy-leader.probed", "restart-with-leader"),
-        "a leadership that no message shows is not kept": ("back-after-probe", "mid-transfer.follower"),
-        "the observer's own fault shows late, or only at times": ("leader-path-blocked", "locked-without-leader"),
+        "a leadership that no request shows is not kept": ("back-after-probe", "mid-transfer.follower"),
+        "the observer's own fault shows only later": ("leader-path-blocked", "lossy-leader.probed"),
+        "a state of the host is not kept once it is over": ("locked-without-leader", "restart-with-leader"),
     },
-    "drops": {"another description of the same fault": ("drops-long-packets",)},
-    "IPv6": {"a true finding is lost": ("blocking-switch.follower",)},
+    "drops": {"without its SYN, a probe counts as evidence of the same fault": ("drops-long-packets",)},
+    "IPv6": {"only IPv4 tells these retransmissions from capture duplicates": ("blocking-switch.follower",)},
 }
 """By law and by reason: the recordings of `health` that are known to break it. Each must leave once it obeys."""
 
