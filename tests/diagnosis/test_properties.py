@@ -54,6 +54,7 @@ _ALWAYS = {
         "blocking-switch.follower",
         "drops-long-packets",
         "frozen-sole-voter",
+        "leader-path-blocked",
         "leaders-crash",
         "outbound-icmp",
         "peer-firewall-resets",
@@ -95,7 +96,7 @@ _ALWAYS = {
 _EXCEPTIONS = {
     "prefix": {
         "a leadership that no request shows is not kept": ("back-after-probe", "mid-transfer.follower"),
-        "the observer's own fault shows only later": ("leader-path-blocked", "lossy-leader.probed"),
+        "the observer's own fault shows only later": ("lossy-leader.probed",),
         "a state of the host is not kept once it is over": ("locked-without-leader", "restart-with-leader"),
     },
     "drops": {"without its SYN, a probe counts as evidence of the same fault": ("drops-long-packets",)},

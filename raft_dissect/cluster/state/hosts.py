@@ -125,6 +125,19 @@ def may_be_electing(facts: ClusterFacts, view: HostView) -> bool:
     return any(name in failed and name != view.server for name in voters_of(facts))
 
 
+def may_lead_unseen(facts: ClusterFacts, view: HostView) -> set[ServerName]:
+    """Return the voters that a leaderless voter fails to reach, while nothing shows that the others miss them too.
+
+    If their leader were gone, the remaining majority would request votes, or grant them.
+    """
+    voters = {*voters_of(facts)}
+    is_shared = any(election.candidate != view.server or election.granted for election in facts.elections)
+    if view.server not in voters or is_shared or facts.current_leader or facts.unseen_leaders:
+        return set()
+    failed = {lost.receiver for lost in facts.unreached if lost.ended is None} & voters - {view.server}
+    return failed if len(voters - failed) >= majority(len(voters)) else set()
+
+
 def reaches_a_peer(view: HostView) -> bool:
     """Whether another host has answered a probe, if only with a refusal. Otherwise this host may be cut off."""
     return any(probe.outcome in ("responded", *_ANSWERED) for name, probe in view.probes if name != view.server)

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.network.loss_rates import may_be_own_loss
 from raft_dissect.cluster.state.causes import STOPPED, attempts, verdict
-from raft_dissect.cluster.state.hosts import is_unreachable, singled_out
+from raft_dissect.cluster.state.hosts import is_unreachable, may_lead_unseen, singled_out
 from raft_dissect.cluster.state.overheard import without_overheard
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Place
@@ -193,6 +193,7 @@ class Observers:
         self._delayed = {view.server for view in facts.hosts if view.has_slow_link}
         """The inspected servers whose heartbeats may be so late that healthy followers request votes."""
         self._singled_out = {name for view in facts.hosts for name in singled_out(facts, view)}
+        self._may_lead = {name for view in facts.hosts[:1] for name in may_lead_unseen(facts, view)}
         self._misled = {name for view in facts.hosts for name in view.misled}
         self._stuck = {(view.server, peer) for view in facts.hosts for peer in view.unacknowledging}
         """The links on which an inspected host's kernel keeps retransmitting. A short capture may not show that."""
@@ -319,8 +320,10 @@ class Observers:
         requests = (evidence.raft_from(observer, episode.server).last_until(until_ns) for observer in observers)
         tried = max((*(outage.last for outage in failing), *filter(None, requests)))
         tested = _while_failing(episode, tried, evidence)
-        if "host unanswered" in episode.attempts and any(self._was_refused(name, episode) for name in observers):
-            return episode  # the others still have a leader, so only the path from the observer is known to fail
+        may_lead = episode.ended is None and episode.server in self._may_lead and observers == {self._vantage}
+        refusals = (self._was_refused(name, episode) for name in observers)
+        if "host unanswered" in episode.attempts and (may_lead or any(refusals)):
+            return episode  # the others may still have a leader, so only the path from the observer is known to fail
         if any(self._is_reached(observer, episode, tested) for observer in observers) or (
             failing and "raft unanswered" not in episode.attempts and self._has_link(episode, failing, tested)
         ):
