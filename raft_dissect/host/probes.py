@@ -48,8 +48,10 @@ _TYPE_AND_CODE = slice(5, 7)
 """`ee_type` and `ee_code` in `struct sock_extended_err`."""
 _REJECTIONS = {socket.AF_INET: IPV4_REJECTIONS, socket.AF_INET6: IPV6_REJECTIONS}
 _ANCILLARY_BYTES = 256
+_RECEIVED_BYTES = slice(128, 136)
+"""`tcpi_bytes_received` in `struct tcp_info`."""
 _DATA_SEGMENTS = slice(152, 156)
-"""`tcpi_data_segs_in` in `struct tcp_info`, which includes those that arrived out of order."""
+"""`tcpi_data_segs_in`, which includes those that arrived out of order."""
 _RETRANSMISSIONS = slice(100, 104)
 """`tcpi_total_retrans`, which includes SYNs."""
 _MOST_ALIVE_FIRST: tuple[ProbeOutcome, ...] = (
@@ -290,11 +292,12 @@ def _after_timeout(connection: socket.socket) -> ProbeOutcome:
     """Return the outcome of an unfinished handshake. Only on a path without losses does it implicate the process."""
     if _has_received(connection):
         return "responded"  # an overloaded prober can run out of time although the server has responded
-    return "timeout" if _tcp_counter(connection, _RETRANSMISSIONS) else "stalled"
+    is_lossy = _tcp_counter(connection, _RETRANSMISSIONS) or _tcp_counter(connection, _DATA_SEGMENTS)
+    return "timeout" if is_lossy else "stalled"
 
 
 def _has_received(connection: socket.socket) -> bool:
-    return _tcp_counter(connection, _DATA_SEGMENTS) > 0
+    return _tcp_counter(connection, _RECEIVED_BYTES) > 1  # the SYN may count as one
 
 
 def _tcp_counter(connection: socket.socket, field: slice) -> int:

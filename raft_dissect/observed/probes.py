@@ -5,13 +5,19 @@ A capture sees a packet before the firewall does, so it can show a response that
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.util.bounded import get_or_create, put_last
+from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
+    from collections.abc import Container
+
     from raft_dissect.values import Endpoint
 
+Response = Literal["data", "reset"]
+_PROMPT_NS = 3 * SECOND_NS
+"""A probe waits a second longer than this, so its socket gets such a response unless the host drops it."""
 _MAX_PER_PAIR = 32
 """Enough for the last rounds, even if all members share one host."""
 
@@ -22,8 +28,8 @@ class CapturedProbe(NamedTuple):
     source_port: int
     port: int
     time_ns: int
-    is_answered: bool = False
-    """Whether the target sent data or a reset."""
+    response: Response | None = None
+    """What the target sent first, if it did so in time."""
 
 
 class CapturedProbes:
@@ -37,20 +43,21 @@ class CapturedProbes:
         probes = get_or_create(self._probes, (source.host, target.host), list)
         put_last(probes, CapturedProbe(source.port, target.port, time_ns), _MAX_PER_PAIR)
 
-    def note_sent(self, sender: Endpoint, receiver: Endpoint) -> bool:
+    def note_sent(self, sender: Endpoint, receiver: Endpoint, sent: Response, time_ns: int) -> bool:
         """Record data or a reset. Return whether that is a response to a probe."""
         probes = self._probes.get((receiver.host, sender.host), [])
-        own = [index for index, probe in enumerate(probes) if probe[:2] == (receiver.port, sender.port)]
-        for index in own:
-            probes[index] = probes[index]._replace(is_answered=True)
+        own = [(index, probe) for index, probe in enumerate(probes) if probe[:2] == (receiver.port, sender.port)]
+        for index, probe in own:
+            if probe.response is None and time_ns - probe.time_ns <= _PROMPT_NS:
+                probes[index] = probe._replace(response=sent)
         return bool(own)
 
     def latest(self, source: str, target: str) -> CapturedProbe | None:
         """Return the last probe from one host to another."""
         return next(reversed(self._probes.get((source, target), ())), None)
 
-    def was_answered(self, target: str, port: int, until_ns: int) -> bool:
-        """Whether the last probe of a port that began no later than `until_ns` got a response."""
-        probes = (probe for (_, host), kept in self._probes.items() if host == target for probe in kept)
-        begun = [(probe.time_ns, probe.is_answered) for probe in probes if probe.port == port]
-        return max((found for found in begun if found[0] <= until_ns), default=(0, False))[1]
+    def response(self, targets: Container[str], port: int | None, reported_ns: int) -> Response | None:
+        """Return the response to the last probe of a server that may have timed out by `reported_ns`."""
+        probes = (probe for (_, host), kept in self._probes.items() if host in targets for probe in kept)
+        begun = [probe for probe in probes if probe.port == port and probe.time_ns <= reported_ns - _PROMPT_NS]
+        return max(begun, key=lambda probe: probe.time_ns).response if begun else None

@@ -407,7 +407,7 @@ class Engine:
             connection.ignore_as_probe()
             self._notices.probed(direction.stream.source, direction.stream.destination, place.time_ns)
         elif connection.ignored and (segment.length or flags & RST):
-            self._note_probe_response(direction)
+            self._note_probe_response(direction, segment, place)
         # A traced process also sees a connection end on a timeout, which does not prove that the peer is up.
         if not (flags & (FIN | RST) and segment.has_synthesized_header and self.observations.sees_tcp):
             direction.host.note_packet(place)
@@ -420,9 +420,12 @@ class Engine:
         if not connection.ignored and not connection.closed:
             self._take(direction, segment, place)
 
-    def _note_probe_response(self, direction: Direction) -> None:
+    def _note_probe_response(self, direction: Direction, segment: Segment, place: Place) -> None:
         """Leave a probe's connection to the fast path only once the target has responded."""
-        if self.observations.probes.note_sent(direction.stream.source, direction.stream.destination):
+        if segment.length and direction.reassembly.position(segment.sequence) != direction.reassembly.next:
+            return  # the path may have lost the first segment, without which the socket delivers nothing
+        ends = direction.stream.source, direction.stream.destination
+        if self.observations.probes.note_sent(*ends, "data" if segment.length else "reset", place.time_ns):
             direction.connection.update_fast_mode()
 
     def _take(self, direction: Direction, segment: Segment, place: Place) -> None:

@@ -5,6 +5,7 @@ import pytest
 from raft_dissect.api import analyze
 from raft_dissect.commands.referral import may_have_second_fault
 from raft_dissect.results.condition import conditions
+from tests.support.build import rewriting
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
@@ -135,6 +136,21 @@ def test_a_firewall_at_a_follower_does_not_hide_that_lxd_has_stopped_writing():
     line = run("health", path("banned-and-not-writing")).out
     assert "server node6 is behind a firewall" in line
     assert "its log has not been written" in line
+
+
+def test_a_leader_that_drops_the_responses_to_its_probes_is_not_healthy():
+    """The firewall of 10.77.0.2 drops inbound TLS handshake records. The established connections still work."""
+    line = run("health", path("drops-handshakes")).out
+    assert line.startswith("degraded: ")
+    assert "check that its own firewall admits the responses" in line
+
+
+def test_a_response_whose_first_segment_never_arrives_does_not_implicate_the_hosts_firewall(tmp_path):
+    """As above, but the path drops the full-sized segments of 667 bytes, and only the later ones arrive."""
+    blocks = rewriting.read(TEST_DATA / "services/drops-handshakes.pcapng.xz")
+    poorer = [block for block in blocks if not (block.link and len(block.body) == 667)]
+    assert len(poorer) < len(blocks)
+    assert "admits the responses" not in run("health", str(rewriting.write(poorer, tmp_path / "path.pcapng"))).out
 
 
 def test_a_host_that_drops_packets_does_not_take_its_stalled_probes_for_two_hung_peers():

@@ -172,20 +172,21 @@ print(probe([Member("127.0.0.1:9000", "voter")], 3)[0].outcome)
 
 @needs_clusters()
 @pytest.mark.parametrize(
-    ("response", "lost"),
+    ("response", "lost", "outcome"),
     [
-        ("connection.close()", ("--tcp-flags", "RST,ACK", "RST,ACK")),  # the reply to a keep-alive has no ACK flag
-        ("connection.send(bytes(700)); threading.Event().wait()", ("-m", "length", "--length", "600:65535")),
+        ("connection.close()", ("--tcp-flags", "RST,ACK", "RST,ACK"), "responded"),
+        ("connection.send(bytes(700)); threading.Event().wait()", ("-m", "length", "--length", "600:"), "timeout"),
     ],
     ids=["reset", "first segment"],
 )
-def test_a_server_whose_response_is_partly_lost_has_responded(response, lost):
+def test_a_server_whose_response_is_partly_lost_has_not_stalled(response, lost, outcome):
+    """The reset that answers a keep-alive has no ACK flag, and passes the filter."""
     command = sys.executable, "-c", _PROBE_WITH_LOSS.format(response=response)
     with Network() as network:
         network.add(1)
         subprocess.run([*network.command(1), "ip", "link", "set", "lo", "gso_max_segs", "1"], check=True)
         network.firewall(1, "-p", "tcp", "--sport", "9000", *lost, "-j", "DROP")
-        assert subprocess.check_output([*network.command(1), *command], text=True) == "responded\n"
+        assert subprocess.check_output([*network.command(1), *command], text=True).strip() == outcome
 
 
 _PROBE_ACROSS = """

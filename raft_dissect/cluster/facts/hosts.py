@@ -50,7 +50,7 @@ class Attempts(NamedTuple):
     dropped_locally: tuple[ServerName, ...] = ()
     """The peers for which the server's own host drops its packets, although it has a route and an address."""
     ignored: tuple[ServerName, ...] = ()
-    """The peers whose SYN-ACKs arrive at the server's host, which nevertheless keeps repeating its SYNs."""
+    """The peers whose SYN-ACKs, or whose responses to a probe, arrive at the server's host, which drops them."""
     is_resetting: bool = False
     """Whether its host was still refusing one of `failing` when it was inspected. A listener itself never does."""
     other_mac: str | None = None

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import Observations
+    from raft_dissect.observed.probes import Response
     from raft_dissect.values.host import Probe
 
 _ATTEMPTS = ("unanswered", "unacknowledged", "rejected", "refused", "unresolved")
@@ -33,16 +34,22 @@ _TURNED_AWAY = 6
 def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, inspected: Inspected) -> HostView:
     """Add what the captured connections show. The capture must be from this host alone."""
     observations, end_ns = inspected.observations, evidence.end.time_ns
+    dropped = _dropped_responses(view, facts, observations)
+    probes = ((name, probe._replace(outcome="responded") if name in dropped else probe) for name, probe in view.probes)
+    view = view._replace(probes=tuple(probes))
+    # TCP keeps retransmitting data, so only a reset can have been lost by chance.
+    ignored = (name for name, response in dropped.items() if response == "data" and name != view.server)
     attempts = _attempts(view, facts.listed, observations, inspected.unreached, end_ns)
     attempts = attempts._replace(
         rejected_locally=_rejected_locally(view, facts, evidence),
         dropped_locally=_dropped_locally(view, facts, evidence),
+        ignored=tuple(dict.fromkeys((*attempts.ignored, *ignored))),
         unresolved=_unresolved(view, facts, evidence),
     )
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
     waits = {name: wait_ns for name, wait_ns in _client_waits(evidence, inspected) if name != view.server}
     return view._replace(
-        probes=_conclusive_probes(view._replace(probes=(*_as_captured(view, facts, observations),)), attempts),
+        probes=_conclusive_probes(view, attempts),
         attempts=attempts,
         transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name, wait_ns in waits.items() if wait_ns >= _SHORT_NS),
@@ -59,13 +66,14 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     )
 
 
-def _as_captured(view: HostView, facts: ClusterFacts, observations: Observations) -> Iterator[tuple[ServerName, Probe]]:
-    """Yield the probes. One has not stalled if its response reached this host, which then dropped it."""
-    members, begun_ns = dict(facts.listed), view.place.time_ns - _SHORT_NS  # later probes had no time to stall
+def _dropped_responses(view: HostView, facts: ClusterFacts, observations: Observations) -> dict[ServerName, Response]:
+    """Return the responses that reached this host, although their probes timed out."""
+    members, found = dict(facts.listed), {}
     for name, probe in view.probes:
-        hosts, port = members[name].hosts if probe.outcome == "stalled" else (), port_number(probe.address) or 0
-        is_answered = any(observations.probes.was_answered(canonical(host), port, begun_ns) for host in hosts)
-        yield name, probe._replace(outcome="responded") if is_answered else probe
+        if probe.outcome in ("stalled", "timeout"):
+            hosts, port = {*map(canonical, members[name].hosts)}, port_number(probe.address)
+            found[name] = observations.probes.response(hosts, port, view.place.time_ns)
+    return {name: response for name, response in found.items() if response}
 
 
 def _conclusive_probes(view: HostView, attempts: Attempts) -> tuple[tuple[ServerName, Probe], ...]:
