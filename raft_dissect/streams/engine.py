@@ -422,6 +422,8 @@ class Engine:
 
     def _note_probe_response(self, direction: Direction, segment: Segment, place: Place) -> None:
         """Leave a probe's connection to the fast path only once the target has responded."""
+        if direction.reassembly.next == UNKNOWN:
+            return  # a reset that refuses the connection
         if segment.length and direction.reassembly.position(segment.sequence) != direction.reassembly.next:
             return  # the path may have lost the first segment, without which the socket delivers nothing
         ends = direction.stream.source, direction.stream.destination

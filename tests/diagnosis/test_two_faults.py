@@ -153,6 +153,11 @@ def test_a_response_whose_first_segment_never_arrives_does_not_implicate_the_hos
     assert "admits the responses" not in run("health", str(rewriting.write(poorer, tmp_path / "path.pcapng"))).out
 
 
+def test_a_refusal_that_the_host_drops_is_no_response_to_its_probe():
+    """The firewall of node1 resets connections to its port, and that of the leader rejects all packets from node1."""
+    assert "node1.lab.test cannot be reached from server node4" in run("health", path("refusal-dropped")).out
+
+
 def test_a_host_that_drops_packets_does_not_take_its_stalled_probes_for_two_hung_peers():
     """The follower 10.77.0.2 drops inbound packets of 600 bytes or more, including those of TLS handshakes."""
     line = run("health", path("drops-long-packets")).out
