@@ -41,7 +41,7 @@ _DOUBTS = {
     "dropped": "the capture dropped packets, and lacks an acknowledgement that has been due for {}",
     "incomplete": "the capture dropped packets in its last {}",
     "idle": "its log has not been written for {}, although LXD and Incus store their heartbeats every 10 s by default",
-    "no_client": "{server} has no client connection to it, while all other voters send statements",
+    "no_client": "the application on {server} has no client connection to it, while all other voters send statements",
     "loss": "the members repeatedly retransmitted segments in the last {}",
     "contended": "at least a third of the attempts to write fail with `database is locked`",
     "seemingly_failing": "this host's statements seem to have been failing for {}, judging by their TLS records",

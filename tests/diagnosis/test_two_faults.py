@@ -158,6 +158,13 @@ def test_a_refusal_that_the_host_drops_is_no_response_to_its_probe():
     assert "node1.lab.test cannot be reached from server node4" in run("health", path("refusal-dropped")).out
 
 
+def test_a_leader_whose_own_application_waits_for_a_silent_member_is_not_healthy():
+    """The switch drops the packets of the former leader. All writes on fd77::2 fail, and the others' succeed again."""
+    line = run("health", path("leader-without-client")).out
+    assert line.startswith("unknown: server fd77::1 cannot be reached")
+    assert "the application on server fd77::2 has no client connection" in line
+
+
 def test_a_host_that_drops_packets_does_not_take_its_stalled_probes_for_two_hung_peers():
     """The follower 10.77.0.2 drops inbound packets of 600 bytes or more, including those of TLS handshakes."""
     line = run("health", path("drops-long-packets")).out

@@ -264,7 +264,10 @@ def _without_client(facts: ClusterFacts, evidence: Evidence, view: HostView, lea
     active = {session.stream.source.host for session in sessions if session.type in EXECUTING or session.prepared}
     voters = voters_of(facts)
     passive = [name for name in voters if active.isdisjoint(evidence.hosts(name))]
-    if len(voters) < USUAL_VOTERS or len(passive) != 1 or passive[0] == leader or not is_sending(facts, passive[0]):
+    if len(voters) < USUAL_VOTERS or len(passive) != 1 or not is_sending(facts, passive[0]):
         return None
     callers = () if view.facts.process is None else view.facts.process.callers
-    return passive[0] if sum(split(caller)[0] in evidence.hosts(passive[0]) for caller in callers) == 1 else None
+    own = sum(split(caller)[0] in evidence.hosts(passive[0]) for caller in callers)
+    if passive[0] == leader:  # it may connect to itself unseen, unless it is still waiting for a silent member
+        return leader if not own and view.unacknowledging else None
+    return passive[0] if own == 1 else None
