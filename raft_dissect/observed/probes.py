@@ -5,7 +5,7 @@ A capture sees a packet before the firewall does, so it can show a response that
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.util.bounded import get_or_create, put_last
 from raft_dissect.util.units import SECOND_NS
@@ -15,9 +15,8 @@ if TYPE_CHECKING:
 
     from raft_dissect.values import Endpoint
 
-Response = Literal["data", "reset"]
-_PROMPT_NS = 3 * SECOND_NS
-"""A probe waits a second longer than this, so its socket gets such a response unless the host drops it."""
+_OVERDUE_NS = 3 * SECOND_NS
+"""A younger probe has not timed out."""
 _MAX_PER_PAIR = 32
 """Enough for the last rounds, even if all members share one host."""
 
@@ -28,8 +27,10 @@ class CapturedProbe(NamedTuple):
     source_port: int
     port: int
     time_ns: int
-    response: Response | None = None
-    """What the target sent first, if it did so in time."""
+    answered_ns: int | None = None
+    """When the target first sent a reset, or the start of its data."""
+    is_ignored: bool = False
+    """Whether it was still retransmitting that data a second later."""
 
 
 class CapturedProbes:
@@ -43,21 +44,22 @@ class CapturedProbes:
         probes = get_or_create(self._probes, (source.host, target.host), list)
         put_last(probes, CapturedProbe(source.port, target.port, time_ns), _MAX_PER_PAIR)
 
-    def note_sent(self, sender: Endpoint, receiver: Endpoint, sent: Response, time_ns: int) -> bool:
-        """Record data or a reset. Return whether that is a response to a probe."""
+    def note_sent(self, sender: Endpoint, receiver: Endpoint, time_ns: int, *, is_data: bool) -> None:
+        """Record a reset, or the first segment with data, which may be a response to a probe."""
         probes = self._probes.get((receiver.host, sender.host), [])
-        own = [(index, probe) for index, probe in enumerate(probes) if probe[:2] == (receiver.port, sender.port)]
-        for index, probe in own:
-            if probe.response is None and time_ns - probe.time_ns <= _PROMPT_NS:
-                probes[index] = probe._replace(response=sent)
-        return bool(own)
+        for index, probe in enumerate(probes):
+            if probe[:2] == (receiver.port, sender.port):
+                first_ns = probe.answered_ns or time_ns
+                is_ignored = probe.is_ignored or (is_data and time_ns - first_ns >= SECOND_NS)
+                probes[index] = probe._replace(answered_ns=first_ns, is_ignored=is_ignored)
 
     def latest(self, source: str, target: str) -> CapturedProbe | None:
         """Return the last probe from one host to another."""
         return next(reversed(self._probes.get((source, target), ())), None)
 
-    def response(self, targets: Container[str], port: int | None, reported_ns: int) -> Response | None:
-        """Return the response to the last probe of a server that may have timed out by `reported_ns`."""
+    def answered(self, targets: Container[str], port: int | None, reported_ns: int) -> CapturedProbe | None:
+        """Return the last probe of a server that may have timed out by `reported_ns`, if it was answered in time."""
         probes = (probe for (_, host), kept in self._probes.items() if host in targets for probe in kept)
-        begun = [probe for probe in probes if probe.port == port and probe.time_ns <= reported_ns - _PROMPT_NS]
-        return max(begun, key=lambda probe: probe.time_ns).response if begun else None
+        begun = (probe for probe in probes if probe.port == port and probe.time_ns <= reported_ns - _OVERDUE_NS)
+        last = max(begun, key=lambda probe: probe.time_ns, default=None)
+        return last if last and last.answered_ns and last.answered_ns - last.time_ns <= _OVERDUE_NS else None

@@ -148,7 +148,7 @@ class Connection:
         return not (observed.sent.last_ns or observed.served.last_ns)
 
     def ignore_as_probe(self) -> None:
-        """Ignore the connection, but keep it on the slow path until the next `update_fast_mode`."""
+        """Ignore the connection, but keep its few packets on the slow path, which records the response."""
         self.ignored = True
         self.there.fast_mode = self.back.fast_mode = NOTHING
 

@@ -421,14 +421,11 @@ class Engine:
             self._take(direction, segment, place)
 
     def _note_probe_response(self, direction: Direction, segment: Segment, place: Place) -> None:
-        """Leave a probe's connection to the fast path only once the target has responded."""
-        if direction.reassembly.next == UNKNOWN:
-            return  # a reset that refuses the connection
-        if segment.length and direction.reassembly.position(segment.sequence) != direction.reassembly.next:
-            return  # the path may have lost the first segment, without which the socket delivers nothing
-        ends = direction.stream.source, direction.stream.destination
-        if self.observations.probes.note_sent(*ends, "data" if segment.length else "reset", place.time_ns):
-            direction.connection.update_fast_mode()
+        """Record a segment that would end a probe. A refusal does not, nor does data whose start may be lost."""
+        stream, start = direction.stream, direction.reassembly.next
+        if start != UNKNOWN and (not segment.length or direction.reassembly.position(segment.sequence) == start):
+            probes = self.observations.probes
+            probes.note_sent(stream.source, stream.destination, place.time_ns, is_data=segment.length > 0)
 
     def _take(self, direction: Direction, segment: Segment, place: Place) -> None:
         flags = segment.flags

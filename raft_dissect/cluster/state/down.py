@@ -202,7 +202,7 @@ class _Server:
             return None
         ended = self._back(gap, failures)
         is_own = (begun is not None and self._may_be_exit(begun)) or (
-            any(map(self._is_own_port, failures)) and not self._keeps_sending(refusal, ended)
+            any(map(self._is_own_port, failures)) and not self._keeps_connection(refusal, ended)
         )
         found = _REFUSED if is_own else attempts("address refused")
         return Episode(self._name, found, begun or refusal, begun or refusal, ended, "refused")
@@ -264,7 +264,7 @@ class _Server:
         is_rapid = last_ns - first_ns < (refusal.times - 1) * thresholds.RETRY_NS
         return is_rapid or bool(evidence.raft_from(refusal.sender).within(first_ns - self._timing.campaign_ns, last_ns))
 
-    def _keeps_sending(self, refusal: Place, ended: Place | None) -> bool:
+    def _keeps_connection(self, refusal: Place, ended: Place | None) -> bool:
         """Whether a connection that the server's host had opened to a peer before a refusal is still in use.
 
         Inside TLS, such a connection is recognized as the server's own only after several messages.

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import Observations
-    from raft_dissect.observed.probes import Response
+    from raft_dissect.observed.probes import CapturedProbe
     from raft_dissect.values.host import Probe
 
 _ATTEMPTS = ("unanswered", "unacknowledged", "rejected", "refused", "unresolved")
@@ -34,11 +34,10 @@ _TURNED_AWAY = 6
 def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, inspected: Inspected) -> HostView:
     """Add what the captured connections show. The capture must be from this host alone."""
     observations, end_ns = inspected.observations, evidence.end.time_ns
-    dropped = _dropped_responses(view, facts, observations)
-    probes = ((name, probe._replace(outcome="responded") if name in dropped else probe) for name, probe in view.probes)
+    answered = dict(_answered_after_all(view, facts, observations))
+    probes = ((name, probe._replace(outcome="responded") if name in answered else probe) for name, probe in view.probes)
     view = view._replace(probes=tuple(probes))
-    # TCP keeps retransmitting data, so only a reset can have been lost by chance.
-    ignored = (name for name, response in dropped.items() if response == "data" and name != view.server)
+    ignored = (name for name, captured in answered.items() if captured.is_ignored and name != view.server)
     attempts = _attempts(view, facts.listed, observations, inspected.unreached, end_ns)
     attempts = attempts._replace(
         rejected_locally=_rejected_locally(view, facts, evidence),
@@ -66,14 +65,15 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     )
 
 
-def _dropped_responses(view: HostView, facts: ClusterFacts, observations: Observations) -> dict[ServerName, Response]:
-    """Return the responses that reached this host, although their probes timed out."""
-    members, found = dict(facts.listed), {}
-    for name, probe in view.probes:
-        if probe.outcome in ("stalled", "timeout"):
-            hosts, port = {*map(canonical, members[name].hosts)}, port_number(probe.address)
-            found[name] = observations.probes.response(hosts, port, view.place.time_ns)
-    return {name: response for name, response in found.items() if response}
+def _answered_after_all(
+    view: HostView, facts: ClusterFacts, observations: Observations
+) -> Iterator[tuple[ServerName, CapturedProbe]]:
+    """Yield the members whose responses reached this host, although their probes timed out."""
+    members = dict(facts.listed)
+    for name, probe in (found for found in view.probes if found[1].outcome in ("stalled", "timeout")):
+        hosts = {*map(canonical, members[name].hosts)}
+        if captured := observations.probes.answered(hosts, port_number(probe.address), view.place.time_ns):
+            yield name, captured
 
 
 def _conclusive_probes(view: HostView, attempts: Attempts) -> tuple[tuple[ServerName, Probe], ...]:
