@@ -92,20 +92,21 @@ def _held_lock(
     if is_written and run.released is None:
         return None  # clients that the capture does not show are writing
     is_recent = run.released is None and holder is None and end.time_ns - latest.place.time_ns <= WRITING_NS
-    may_be_released = _is_deposed(facts, name, latest.place) or evidence.drops.first_from(latest.place.time_ns)
-    is_ongoing = (is_held or is_recent) and not may_be_released
+    may_be_held = (is_held or is_recent) and not _is_deposed(facts, name, latest.place)
+    is_ongoing = may_be_held and not evidence.drops.first_from(latest.place.time_ns)  # a drop may hide the release
     failed = f'{counted(run.times, "statement")} failed with "database is locked"'
     if not run.succeeded:
         failed += ", and no write succeeded"
     since = min(run.first, holder.place) if holder is not None else run.first
-    time = (
-        f"for {'at least ' * (holder is None)}{duration(seconds_between(since, end if is_ongoing else latest.place))}"
-    )
+    least = "at least " * (holder is None or may_be_held != is_ongoing)
+    time = f"for {least}{duration(seconds_between(since, end if is_ongoing else latest.place))}"
     who, advice = (
         _unseen_holder(facts, evidence, name, run)
         if holder is None
-        else _seen_holder(holder, latest, is_ongoing=is_ongoing)
+        else _seen_holder(holder, latest, is_ongoing=may_be_held)
     )
+    if may_be_held and not is_ongoing:
+        advice = advice._replace(action=f"if writes still fail, {advice.action}")
     return Finding.of(
         severity="problem" if is_ongoing else "warning",
         kind="locked_database",

@@ -93,6 +93,12 @@ def test_continuous_drops_do_not_move_the_blame_from_a_hosts_firewall_to_its_pee
     assert (found.state, [str(finding) for finding in found.findings if finding.severity != "note"]) == ("unknown", [])
 
 
+def test_a_lock_whose_release_may_have_been_dropped_keeps_the_advice_to_end_it(tmp_path):
+    line = health_with_drops("periodic-lock", 6.5, 7.8, tmp_path)
+    assert line.startswith("unknown: the write lock on server 10.77.0.1 was held for at least")
+    assert "if writes still fail, find the process of client" in line
+
+
 def test_refusals_during_a_drop_do_not_implicate_the_hosts_firewall(tmp_path):
     """The RSTs may have been on the wire."""
     blocks = rewriting.read(TEST_DATA / "services" / "outbound-rejected.pcapng.xz")
