@@ -367,6 +367,8 @@ def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> S
     suspect = server(leader if doubt.server is None else doubt.server)
     template = "one write took {}" if doubt.kind == "slow" and not doubt.is_repeated else _DOUBTS[doubt.kind]
     fault = template.format(duration(doubt.seconds), server=suspect)
+    if doubt.kind == "no_client" and doubt.server == leader:
+        return Step(fault, "check that application's log, because it may be waiting for a silent member")
     if doubt.kind in _CHECKS:
         return Step(fault, _CHECKS[doubt.kind].format(server=suspect))
     if doubt.kind == "unanswered" and doubt.server is None and doubt.seconds >= _HOPELESS_SECONDS:

@@ -163,6 +163,7 @@ def test_a_leader_whose_own_application_waits_for_a_silent_member_is_not_healthy
     line = run("health", path("leader-without-client")).out
     assert line.startswith("unknown: server fd77::1 cannot be reached")
     assert "the application on server fd77::2 has no client connection" in line
+    assert "run `health` there" not in line
 
 
 def test_a_host_that_drops_packets_does_not_take_its_stalled_probes_for_two_hung_peers():
