@@ -407,7 +407,7 @@ class Engine:
             connection.ignore_as_probe()
             self._notices.probed(direction.stream.source, direction.stream.destination, place.time_ns)
         elif connection.ignored and (segment.length or flags & RST):
-            self._note_probe_response(direction, segment, place)
+            self._notices.probe_answered(direction, segment, place)
         # A traced process also sees a connection end on a timeout, which does not prove that the peer is up.
         if not (flags & (FIN | RST) and segment.has_synthesized_header and self.observations.sees_tcp):
             direction.host.note_packet(place)
@@ -419,13 +419,6 @@ class Engine:
             return
         if not connection.ignored and not connection.closed:
             self._take(direction, segment, place)
-
-    def _note_probe_response(self, direction: Direction, segment: Segment, place: Place) -> None:
-        """Record a segment that would end a probe. A refusal does not, nor does data whose start may be lost."""
-        stream, start = direction.stream, direction.reassembly.next
-        if start != UNKNOWN and (not segment.length or direction.reassembly.position(segment.sequence) == start):
-            probes = self.observations.probes
-            probes.note_sent(stream.source, stream.destination, place.time_ns, is_data=segment.length > 0)
 
     def _take(self, direction: Direction, segment: Segment, place: Place) -> None:
         flags = segment.flags

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.observed.hardware import Claim
+from raft_dissect.streams.directions import UNKNOWN
 from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, below_network, network_layer
 from raft_dissect.streams.segments import RST, SYN, host_text, opens_probe
 from raft_dissect.util.bounded import trim
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from raft_dissect.observed.observations import Observations
+    from raft_dissect.streams.directions import Direction
     from raft_dissect.streams.segments import Segment
     from raft_dissect.values import Endpoint, Event, HostNoticeKind, Packet
 
@@ -127,6 +129,13 @@ class Notices:
         for key, resolution in [*self._resolutions.items()]:
             if key[0] == source.host and resolution.times < _UNANSWERED_REQUESTS:
                 del self._resolutions[key]
+
+    def probe_answered(self, direction: Direction, segment: Segment, place: Place) -> None:
+        """Record data or a reset that may end a probe. A refusal does not count, nor does data after a hole."""
+        stream, start = direction.stream, direction.reassembly.next
+        if start != UNKNOWN and (not segment.length or direction.reassembly.position(segment.sequence) == start):
+            probes = self._observed.probes
+            probes.note_sent(stream.source, stream.destination, place.time_ns, is_data=segment.length > 0)
 
     def _recent_probe_port(self, requester: str, target: str, time_ns: int) -> int | None:
         """Return the source port of a probe between two hosts that may still cause packets."""

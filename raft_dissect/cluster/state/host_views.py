@@ -135,9 +135,9 @@ def _missing_routes(facts: ClusterFacts, view: HostView) -> MissingRoutes:
 def _may_be_loss(facts: ClusterFacts, view: HostView, peer: ServerName, evidence: Evidence) -> bool:
     """Whether lost packets may explain a failed probe: the peer does work, or the probing leader's link is lossy."""
     leader, probed_ns = facts.current_leader and facts.current_leader.leader, view.place.time_ns
-    if leader is not None and leader == view.server and may_be_own_loss(leader, peer, probed_ns, probed_ns, evidence):
-        return True
-    return is_sending(facts, peer)
+    if leader is None or leader != view.server or is_sending(facts, peer):
+        return is_sending(facts, peer)
+    return may_be_own_loss(leader, peer, probed_ns, probed_ns, evidence)
 
 
 def _same_address(listed: Sequence[ListedServer]) -> tuple[ServerName, ...]:
