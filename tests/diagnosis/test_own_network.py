@@ -221,3 +221,16 @@ def test_a_sole_voter_whose_cable_is_pulled_is_not_healthy():
     found = line("sole-voter-unplugged")
     assert found.startswith("degraded: ")
     assert "no carrier" in found
+
+
+def test_a_leader_that_keeps_dialling_a_member_is_not_blamed_for_its_missing_responses():
+    """Member 3 routes its packets for the leader through member 2, which does not forward them."""
+    assert "the listening address of server 10.77.0.3 first" in line("route-via-peer")
+
+
+@pytest.mark.parametrize(("name", "false"), [("lost-syns", "is unresponsive"), ("lost-syns.whole", "firewall")])
+def test_syns_lost_at_random_are_neither_a_firewall_nor_the_fault_of_their_sender(name, false):
+    """From tcpdump at member 1. The leader is killed, and member 2's link loses five SYNs of one connection."""
+    events = run("events", str(TEST_DATA / f"services/{name}.pcapng.xz")).out
+    assert "Packet loss of about" in events
+    assert false not in events

@@ -157,7 +157,7 @@ class Delivery:
     def _receives(self, begun: Place, ended: Place | None) -> bool:
         """Whether no network fault can explain the silence. A request seen only in a system call may have been lost."""
         evidence = self._evidence
-        if ended is None and evidence.lifecycle and self._is_dialling():
+        if ended is None and evidence.lifecycle and self.is_dialling():
             return False
         inbound = [link.connections for link in evidence.links(self._name) if link.receiver == self._name]
         until = max(ended or self._end, self._raft.first_from(begun.time_ns + thresholds.TOGETHER_NS) or self._end)
@@ -170,9 +170,10 @@ class Delivery:
             for connection in group.open
         )
 
-    def _is_dialling(self) -> bool:
-        """Whether a SYN of the server is unanswered. Its packets then show a running process, and need not be ACKs."""
-        held = (found for client, _, route in self._evidence.contacts if client == self._name for found in route.open)
+    def is_dialling(self, peer: ServerName | None = None) -> bool:
+        """Whether the server's SYN to a peer, by default any, is unanswered. It then runs, but may fail to respond."""
+        routes = (route for client, to, route in self._evidence.contacts if client == self._name and peer in (None, to))
+        held = (found for route in routes for found in route.open)
         return any(found.found is None and found.accepted is None and not found.is_over for found in held)
 
     def _may_be_in_backoff(self, begun: Place, until: Place) -> bool:

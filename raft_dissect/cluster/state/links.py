@@ -394,10 +394,13 @@ def _least_ns(outage: Outage, others: Sequence[Outage], evidence: Evidence) -> i
 
 
 def _is_one_stall(outage: Outage, others: Iterable[Outage], evidence: Evidence) -> bool:
-    """Whether a connection opened late, while others on its link worked, or nothing else failed."""
-    period = outage.first.time_ns, outage.last.time_ns
-    if outage.failures[0].ended is None or not _is_timeout(outage.failures[0]):
+    """Whether one connection was slow to open, while others on its link worked, or nothing else failed."""
+    period, failure = (outage.first.time_ns, outage.last.time_ns), outage.failures[0]
+    if not _is_timeout(failure):
         return False
+    if failure.ended is None:
+        accepted = evidence.at_port(outage.receiver, "accepted", outage.sender)
+        return accepted.within(period[0] + thresholds.TOGETHER_NS, period[1]) is not None
     return _is_selective(outage, evidence) or not any(other.overlaps(*period) for other in others if other != outage)
 
 

@@ -303,6 +303,8 @@ class _Server:
         inbound = (lost for lost in self._facts.unreached if lost.receiver == sender and not lost.ended)
         links = (link for link in self._evidence.links(sender) if link[:2] == (self._name, sender))
         is_connected = any(held.end is None for link in links for held in link.connections.open)
+        if not is_connected and gap.until is None and self._delivery.is_dialling(sender):
+            return False  # a failure is reported only after several SYNs
         harmless = ("unacknowledged", "unanswered") if is_connected else ("unacknowledged",)
         lasting = (lost for lost in inbound if lost.sender == self._name or lost.kind not in harmless)
         return all(lost.kind == "refused" and lost.last < (gap.since or lost.last) for lost in lasting)
