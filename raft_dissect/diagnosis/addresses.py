@@ -179,7 +179,9 @@ def unresolved_members(facts: ClusterFacts) -> list[Unreached]:
     missing = {absence.server for absence in members.missing}
     if members.is_known and all(name in missing or facts.last_seen(name) for name in members.voters):
         return []
-    return [lost for lost in facts.unresolved if end.time_ns - lost.last.time_ns <= RECENT_NS]
+    gateways = {view.facts.silent_gateway for view in facts.hosts}
+    current = (lost for lost in facts.unresolved if end.time_ns - lost.last.time_ns <= RECENT_NS)
+    return [lost for lost in current if lost.address not in gateways]
 
 
 def unresolved_addresses(facts: ClusterFacts) -> Iterator[Finding]:

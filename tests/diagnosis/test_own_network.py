@@ -234,3 +234,10 @@ def test_syns_lost_at_random_are_neither_a_firewall_nor_the_fault_of_their_sende
     events = run("events", str(TEST_DATA / f"services/{name}.pcapng.xz")).out
     assert "Packet loss of about" in events
     assert false not in events
+
+
+def test_a_silent_gateway_is_not_taken_for_a_member():
+    """Member 2 routes its packets for the leader through 10.77.0.77, which does not exist."""
+    found = line("dead-gateway")
+    assert found.startswith("unknown: the gateway of server 10.77.0.2, 10.77.0.77, answers no")
+    assert found.count("10.77.0.77") == 1
