@@ -275,12 +275,14 @@ class Analysis:
         awaited_ns = None if since_ns is None else since_ns - _AWAITED_NS
         tried = partial(directory.tried, self.paths.observations)
         unreached = directory.dated(self.reach.facts(tried))
+        unrequested = list(self.replication.unrequested(since_ns))
+        self.leaders.backdate(unrequested)
         leader_terms = self.leaders.leader_terms(since_ns)
         if leader_terms and self._may_be_retransmitted(leader_terms[0], unreached, end_ns):
             del leader_terms[0]
         if not leader_terms:
             unreached = tuple(sorted((*unreached, *self._rejected_peers()), key=lambda failure: failure.place))
-        unseen = self.leaders.unseen(self.replication.unrequested(since_ns))
+        unseen = self.leaders.unseen(unrequested)
         leaderships = self.leaders.leaderships(leader_terms, unseen, end, since_ns)
         paths = self.paths.facts(end, since_ns, timed=counted)
         elections = self.elections.elections(end, self.paths, awaited_ns if concludes else since_ns)

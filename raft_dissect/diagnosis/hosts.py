@@ -333,7 +333,7 @@ def _listener(facts: ClusterFacts, view: HostView, name: ServerName, own: Member
 def _connections(facts: ClusterFacts, view: HostView, name: ServerName, own: Member) -> Iterator[Finding]:
     """Yield the reason why the peers do not connect to a running server, unless another finding gives it."""
     process = view.facts.process
-    if process is None or view.is_stopped:
+    if process is None or view.is_stopped or view.has_exited:
         return
     if not view.is_listening or view.has_stopped_accepting:
         yield _listener(facts, view, name, own, process)

@@ -130,7 +130,9 @@ def recorded(name):
 
 def test_a_server_that_accepts_a_connection_after_a_refused_probe_is_no_longer_down():
     """The only voter is in a restart loop, and listens again 1.2 s after the last probe of this spare."""
-    assert recorded("back-after-probe").startswith("unknown: ")
+    line = recorded("back-after-probe")
+    assert line.startswith("unknown: server 10.77.0.2 restarted")
+    assert "quorum" not in line
 
 
 def test_a_leader_that_has_lost_both_followers_says_that_it_cannot_commit():

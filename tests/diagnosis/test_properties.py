@@ -51,13 +51,16 @@ _ALWAYS = {
         "35632-",
         "35730-",
         "37762-",
+        "back-after-probe",
         "blocking-switch.follower",
         "drops-long-packets",
         "frozen-sole-voter",
         "leader-path-blocked",
         "leaders-crash",
+        "mid-transfer.follower",
         "outbound-icmp",
         "peer-firewall-resets",
+        "restart-with-leader",
         "voter-removed",
     ),
     "member list": ("27007-", "27014-", "35323-", "44031-"),
@@ -95,9 +98,8 @@ _ALWAYS = {
 """By law: parts of the names of the captures that are in every sample, because each tests a rule of its own."""
 _EXCEPTIONS = {
     "prefix": {
-        "a leadership that no request shows is not kept": ("back-after-probe", "mid-transfer.follower"),
         "the observer's own fault shows only later": ("lossy-leader.probed",),
-        "a state of the host is not kept once it is over": ("locked-without-leader", "restart-with-leader"),
+        "a state of the host is not kept once it is over": ("locked-without-leader",),
     },
     "drops": {"without its SYN, a probe counts as evidence of the same fault": ("drops-long-packets",)},
     "IPv6": {"only IPv4 tells these retransmissions from capture duplicates": ("blocking-switch.follower",)},

@@ -125,6 +125,8 @@ class HostView(NamedTuple):
     """The members that LXD or Incus had marked offline, and when the mark was gone."""
     slow_to_answer: tuple[ServerName, ...] = ()
     """The peers that have behaved like those of `unanswering` for a second, which is too short to be sure."""
+    has_exited: bool = False
+    """Whether the trace shows that the local process exited after the inspection, which may have met its shutdown."""
 
     @property
     def misled(self) -> tuple[ServerName, ...]:

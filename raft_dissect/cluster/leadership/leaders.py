@@ -154,6 +154,18 @@ class Leaders:
     def leads(self, server: Server, term: int) -> bool:
         return self._leader_term(server, term) is not None
 
+    def backdate(self, answers: Iterable[tuple[int, Server, Place, Place]]) -> None:
+        """Start each leadership with the first response to it, because its requests may have been unreadable at first.
+
+        `answers` are as for `unseen`.
+        """
+        for term, leader, first, _ in answers:
+            leader_term = self._of_term.get(term)
+            if leader_term is None or leader_term.leader.resolved is not leader.resolved:
+                continue
+            if leader_term.first.time_ns - first.time_ns > _QUIET_NS:  # otherwise the packets may just be reordered
+                leader_term.first = first
+
     def unseen(self, answers: Iterable[tuple[int, Server, Place, Place]]) -> tuple[UnseenLeader, ...]:
         """Return the leaders that are known only from their followers' responses.
 

@@ -48,7 +48,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
     waits = {name: wait_ns for name, wait_ns in _client_waits(evidence, inspected) if name != view.server}
     return view._replace(
-        probes=_conclusive_probes(view, attempts),
+        probes=tuple(found for found in _conclusive_probes(view, attempts) if not _is_outdated(*found, view, evidence)),
         attempts=attempts,
         transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name, wait_ns in waits.items() if wait_ns >= _SHORT_NS),
@@ -84,6 +84,12 @@ def _conclusive_probes(view: HostView, attempts: Attempts) -> tuple[tuple[Server
     return tuple(
         (name, probe) for name, probe in view.probes if probe.outcome not in own_doing and name not in untested
     )
+
+
+def _is_outdated(name: ServerName, probe: Probe, view: HostView, evidence: Evidence) -> bool:
+    """Whether a member that refused a probe has accepted a connection since, and refused no later one."""
+    refused = evidence.at_port(name, "refused").last_until(evidence.end.time_ns) if probe.outcome == "refused" else None
+    return bool(refused and evidence.at_port(name, "accepted").first_from(max(refused, view.place).time_ns + 1))
 
 
 def _statement_waits(

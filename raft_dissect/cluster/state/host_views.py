@@ -86,7 +86,9 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
     )
     earlier = tuple(found for found, place in inspection.earlier if end_ns - place.time_ns < RECENT_NS)
     view = HostView(own, facts, inspection.first, inspection.place, probes, reopened=reopened, earlier=earlier)
+    later = (event for server, event in evidence.lifecycle if server == own and event.place > inspection.place)
     return view._replace(
+        has_exited=any(event.kind == "exited" for event in later),
         young_seconds=young_seconds,
         past_pause=inspection.pause,
         back_online=tuple((names[address], since) for address, since in inspection.back_online if address in names),

@@ -56,7 +56,7 @@ def _probed(facts: ClusterFacts, view: HostView, name: ServerName, outcome: Prob
 
 def refuses_while_running(facts: ClusterFacts, name: ServerName) -> bool:
     """Whether a server refused a probe, although its host shows its process, or it has a connection to the prober."""
-    is_running = any(view.server == name and not view.is_stopped for view in facts.hosts)
+    is_running = any(view.server == name and not (view.is_stopped or view.has_exited) for view in facts.hosts)
     return any(
         probed == name and probe.outcome == "refused" and (is_running or view.is_connected_to(probe))
         for view in facts.hosts
@@ -208,7 +208,7 @@ def sole_leader(facts: ClusterFacts, view: HostView) -> ServerName | None:
     voters = voters_of(facts)
     failed = (name for name, probe in view.probes if probe.outcome != "responded" and name != view.server)
     refusals = (lost for lost in facts.unreached if lost.kind == "refused")
-    stopped = (lost.receiver for lost in refusals if lost.last > (facts.last_seen(lost.receiver) or lost.last))
+    stopped = (lost.receiver for lost in refusals if lost.last > (facts.last_seen(lost.receiver) or view.place))
     missing = {*facts.still_missing, *view.unrouted, *view.unacknowledging, *failed, *stopped}
     replicas = [name for name, member in facts.listed if member.role != "spare" and name not in missing]
     if len(voters) != 1 or replicas != voters:
