@@ -31,6 +31,7 @@ class CapturedProbe(NamedTuple):
     """When the target first sent a reset, or the start of its data."""
     is_ignored: bool = False
     """Whether it was still retransmitting that data a second later."""
+    has_data: bool = False
 
 
 class CapturedProbes:
@@ -51,7 +52,8 @@ class CapturedProbes:
             if probe[:2] == (receiver.port, sender.port):
                 first_ns = probe.answered_ns or time_ns
                 is_ignored = probe.is_ignored or (is_data and time_ns - first_ns >= SECOND_NS)
-                probes[index] = probe._replace(answered_ns=first_ns, is_ignored=is_ignored)
+                has_data = probe.has_data or is_data
+                probes[index] = probe._replace(answered_ns=first_ns, is_ignored=is_ignored, has_data=has_data)
 
     def latest(self, source: str, target: str) -> CapturedProbe | None:
         """Return the last probe from one host to another."""
@@ -59,7 +61,11 @@ class CapturedProbes:
 
     def answered(self, targets: Container[str], port: int | None, reported_ns: int) -> CapturedProbe | None:
         """Return the last probe of a server that may have timed out by `reported_ns`, if it was answered in time."""
-        probes = (probe for (_, host), kept in self._probes.items() if host in targets for probe in kept)
-        begun = (probe for probe in probes if probe.port == port and probe.time_ns <= reported_ns - _OVERDUE_NS)
-        last = max(begun, key=lambda probe: probe.time_ns, default=None)
+        last = self.last_until(targets, port, reported_ns - _OVERDUE_NS)
         return last if last and last.answered_ns and last.answered_ns - last.time_ns <= _OVERDUE_NS else None
+
+    def last_until(self, targets: Container[str], port: int | None, time_ns: int) -> CapturedProbe | None:
+        """Return the last probe of a server that had begun by a time."""
+        probes = (probe for (_, host), kept in self._probes.items() if host in targets for probe in kept)
+        begun = (probe for probe in probes if probe.port == port and probe.time_ns <= time_ns)
+        return max(begun, key=lambda probe: probe.time_ns, default=None)

@@ -241,3 +241,9 @@ def test_a_silent_gateway_is_not_taken_for_a_member():
     found = line("dead-gateway")
     assert found.startswith("unknown: the gateway of server 10.77.0.2, 10.77.0.77, answers no")
     assert found.count("10.77.0.77") == 1
+
+
+def test_peers_are_not_blamed_for_closing_the_connections_that_the_own_firewall_resets():
+    """The leader's firewall answers each ServerHello with a reset, so its probes receive no data."""
+    found = line("resets-tls-responses")
+    assert "server 10.77.0.3 cannot connect to servers 10.77.0.1 and 10.77.0.2: check that its own firewall" in found

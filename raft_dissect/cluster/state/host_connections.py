@@ -13,6 +13,7 @@ from raft_dissect.observed.saturation import MIN_TRANSFER_BYTES
 from raft_dissect.observed.slow_writes import SLOW_NS
 from raft_dissect.util.addresses import canonical, is_loopback, port_number, split
 from raft_dissect.util.units import SECOND_NS
+from raft_dissect.values.host import Probe
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
@@ -22,8 +23,6 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import Observations
-    from raft_dissect.observed.probes import CapturedProbe
-    from raft_dissect.values.host import Probe
 
 _ATTEMPTS = ("unanswered", "unacknowledged", "rejected", "refused", "unresolved")
 _SHORT_NS = 3 * SECOND_NS
@@ -35,9 +34,9 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     """Add what the captured connections show. The capture must be from this host alone."""
     observations, end_ns = inspected.observations, evidence.end.time_ns
     answered = dict(_answered_after_all(view, facts, observations))
-    probes = ((name, probe._replace(outcome="responded") if name in answered else probe) for name, probe in view.probes)
+    probes = ((name, Probe(probe.address, "responded") if name in answered else probe) for name, probe in view.probes)
     view = view._replace(probes=tuple(probes))
-    ignored = (name for name, captured in answered.items() if captured.is_ignored and name != view.server)
+    ignored = (name for name, is_ignored in answered.items() if is_ignored and name != view.server)
     attempts = _attempts(view, facts.listed, observations, inspected.unreached, end_ns)
     attempts = attempts._replace(
         rejected_locally=_rejected_locally(view, facts, evidence),
@@ -67,13 +66,15 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
 
 def _answered_after_all(
     view: HostView, facts: ClusterFacts, observations: Observations
-) -> Iterator[tuple[ServerName, CapturedProbe]]:
-    """Yield the members whose responses reached this host, although their probes timed out."""
-    members = dict(facts.listed)
-    for name, probe in (found for found in view.probes if found[1].outcome in ("stalled", "timeout")):
-        hosts = {*map(canonical, members[name].hosts)}
-        if captured := observations.probes.answered(hosts, port_number(probe.address), view.place.time_ns):
-            yield name, captured
+) -> Iterator[tuple[ServerName, bool]]:
+    """Yield the members whose responses reached this host but not the probe, and whether the host discarded them."""
+    members, probes = dict(facts.listed), observations.probes
+    for name, probe in view.probes:
+        target = {*map(canonical, members[name].hosts)}, port_number(probe.address), view.place.time_ns
+        if probe.outcome in ("stalled", "timeout") and (captured := probes.answered(*target)):
+            yield name, captured.is_ignored
+        elif probe.is_closed and (captured := probes.last_until(*target)) and captured.has_data:
+            yield name, True
 
 
 def _conclusive_probes(view: HostView, attempts: Attempts) -> tuple[tuple[ServerName, Probe], ...]:
