@@ -134,9 +134,12 @@ def _with_suspects(facts: ClusterFacts, found: Condition) -> Condition:
         return found
     paths = [step.text for view in facts.hosts for step in unusual_paths(facts, view)]
     paths = [text for text in paths if text not in found.remarks]
-    if found.state == "unknown":  # its line begins with the remarks, and a wrong route makes the peers look faulty
+    loads = [step.text for view in facts.hosts for step in burdens(view)]
+    if found.leader is None and any(view.is_starved for view in facts.hosts):
+        paths, loads = [*loads, *paths], []
+    if found.state == "unknown":  # its line begins with the remarks, and these faults make the peers look faulty
         found, paths = found._replace(remarks=(*paths, *found.remarks)), []
-    suspects = [*paths, *(step.text for view in facts.hosts for step in burdens(view))]
+    suspects = [*paths, *loads]
     return found._replace(next_step=joined("; ", (found.next_step, *suspects))) if suspects else found
 
 

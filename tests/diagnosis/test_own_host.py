@@ -155,3 +155,8 @@ def test_a_follower_that_its_own_list_calls_a_spare_does_not_vouch_for_the_clust
 def test_a_spare_cannot_tell_why_one_voter_refuses_while_the_others_respond(capture, refusing, kinds):
     facts = host(4, ("voter", "voter", "voter", "spare"), dict.fromkeys(refusing, "refused"))
     assert [absence.kind for absence in analyze(capture(facts)).all_clusters[0].absences] == kinds
+
+
+def test_a_member_that_gets_no_cpu_time_names_that_before_it_refers_to_the_others():
+    """LXD's node3 led, until its cgroup was limited to 0.1 % of a CPU."""
+    assert recorded("cpu-quota").startswith("unknown: a thread of server node3 waits for a CPU")
