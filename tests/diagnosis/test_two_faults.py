@@ -172,3 +172,8 @@ def test_a_host_that_drops_packets_does_not_take_its_stalled_probes_for_two_hung
     assert "check the firewall of its host" in line
     assert "does not respond" not in line
     assert "quorum is probably lost" not in line
+
+
+def test_a_spare_that_alone_cannot_reach_the_leader_does_not_say_that_there_is_none():
+    """At LXD's node1 of five. The switch isolates it from node2, which keeps leading. node3 is in a restart loop."""
+    assert run("health", path("spare-cut-from-leader")).out.startswith("unknown: server node2 cannot be reached from")

@@ -170,11 +170,24 @@ class _Periods:
             return True
         if _no_connected_quorum(facts, members, gap, evidence):
             return True
-        if not facts.confirmed or not self._is_observed(gap) or _is_flooded(facts, gap):
+        is_blind = not self._is_observed(gap) or _is_flooded(facts, gap) or _is_sole_witness(facts, members)
+        if not facts.confirmed or is_blind:
             return False
         if not (members.all_vote and members.lacking) and not _is_witnessed(facts, gap):
             return False
         return _lacks_voters(facts, members, gap) if members.surplus_voters < 0 else _has_voters(facts, members, gap)
+
+
+def _is_sole_witness(facts: ClusterFacts, members: Quorum) -> bool:
+    """Whether the quorum hinges on one voter, which only an inspected non-voter is seen to miss.
+
+    Candidates do not ask that member for its vote, so the others may still reach the voter, and have a leader.
+    """
+    own = facts.hosts[0].server if len(facts.hosts) == 1 else None
+    unreached = [absence.server for absence in members.missing if absence.kind in ("gone", "cut_off")]
+    if own is None or own in members.voters or len(unreached) != 1 or members.surplus_voters != -1:
+        return False
+    return all(lost.sender == own for lost in facts.unreached if lost.receiver in unreached)
 
 
 def _may_lead_alone(facts: ClusterFacts, members: Quorum, gap: Leaderless, evidence: Evidence | None) -> bool:
