@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.health import health, is_unstable, receivers
+from raft_dissect.cluster.state.health import has_just_refused, health, is_unstable, receivers
 from raft_dissect.cluster.state.hosts import is_sending, voters_of
 from raft_dissect.cluster.state.reinstalled import resent_since
 from raft_dissect.cluster.state.writes import current_commit_stalls, current_slow_stores, is_queueing
@@ -155,20 +155,26 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
             return own
     # While the roles are unknown, any server that the leader tries may be a voter.
     tried = () if members.is_known else (failure.receiver for failure in facts.unreached if failure.sender == leader)
-    watched = dict.fromkeys((*members.voters, *tried, follower))
-    unstable = [name for name in watched if name is not None and is_unstable(facts, name)]
-    if not unstable:
-        return (
-            _uncounted(facts, members)
-            or unaccounted_members(facts)
-            or _recent_election(facts)
-            or awaited_handshake(facts)
-            or _unanswered_attempts(facts, members)
-        )
-    return Step(
-        f"{servers(unstable)} restarted or disconnected moments ago",
-        f"check the log of {servers(unstable)}, unless a restart was planned; capture for longer",
+    watched = [name for name in dict.fromkeys((*members.voters, *tried, follower)) if name is not None]
+    return (
+        _recent_outage(facts, watched)
+        or _uncounted(facts, members)
+        or unaccounted_members(facts)
+        or _recent_election(facts)
+        or awaited_handshake(facts)
+        or _unanswered_attempts(facts, members)
     )
+
+
+def _recent_outage(facts: ClusterFacts, watched: Sequence[ServerName]) -> Step | None:
+    if names := [name for name in watched if is_unstable(facts, name)]:
+        fault, checked = "restarted or disconnected", "log"
+    elif names := [name for name in watched if has_just_refused(facts, name)]:
+        fault, checked = "refused connections", "log and the firewall"
+    else:
+        return None
+    action = f"check the {checked} of {servers(names)}, unless a restart was planned; capture for longer"
+    return Step(f"{servers(names)} {fault} moments ago", action)
 
 
 def _unanswered_attempts(facts: ClusterFacts, members: Quorum) -> Step | None:

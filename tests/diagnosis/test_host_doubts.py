@@ -29,11 +29,13 @@ def _restarted(seconds, stop=1000):
     return numbered(by_time([*script.packets(), *sent_at(*refused(stop + 500))]))
 
 
-@pytest.mark.parametrize("stop", [0, 1000], ids=["down at the start", "restarted"])
-def test_a_voter_that_has_just_returned_rules_out_healthy_until_it_has_stayed(capture, stop):
+@pytest.mark.parametrize(
+    ("stop", "doubt"), [(0, "refused connections"), (1000, "restarted")], ids=["down at the start", "restarted"]
+)
+def test_a_voter_that_has_just_returned_rules_out_healthy_until_it_has_stayed(capture, stop, doubt):
     file = capture(host(1, probes={}), _restarted(5, stop), seconds=5)
     done = run("health", file)
-    assert (done.code, "server node2 restarted or disconnected" in done.out) == (12, True)
+    assert (done.code, f"server node2 {doubt}" in done.out) == (12, True)
     assert run("health", "--local", file).code == 0
     assert run("health", capture(host(1, probes={}), _restarted(13, stop), seconds=13)).code == 0
 

@@ -192,15 +192,23 @@ def is_unstable(facts: ClusterFacts, name: ServerName) -> bool:
 
     A check of the hosts can wait, so one recent outage is enough. A capture often ends soon after a planned restart.
     """
-    since = Place((facts.end or Place(0, 0)).time_ns - STABLE_NS, 0)
+    since = _stable_since(facts)
     returns = [found.ended for found in facts.absences if found.server == name and found.kind == "down" and found.ended]
-    refusals = [lost.last for lost in facts.unreached if (lost.receiver, lost.kind) == (name, "refused")]
     if facts.hosts:
         returns += [back for view in facts.hosts for peer, back in view.reopened if peer == name]
-        return name in facts.hosts[0].disconnected or any(place > since for place in (*returns, *refusals))
+        return name in facts.hosts[0].disconnected or any(place > since for place in returns)
     starts = pairwise([*_late_appearance(facts, name), *returns])
-    is_repeated = any(last > since and last.time_ns - before.time_ns < STARTING_NS for before, last in starts)
-    return is_repeated or any(place > (facts.last_seen(name) or since) for place in refusals)
+    return any(last > since and last.time_ns - before.time_ns < STARTING_NS for before, last in starts)
+
+
+def has_just_refused(facts: ClusterFacts, name: ServerName) -> bool:
+    """Whether a server's host has refused connections too recently to tell a stop or a restart from a firewall."""
+    since = _stable_since(facts) if facts.hosts else facts.last_seen(name) or _stable_since(facts)
+    return any(lost.last > since for lost in facts.unreached if (lost.receiver, lost.kind) == (name, "refused"))
+
+
+def _stable_since(facts: ClusterFacts) -> Place:
+    return Place((facts.end or Place(0, 0)).time_ns - STABLE_NS, 0)
 
 
 def _late_appearance(facts: ClusterFacts, name: ServerName) -> list[Place]:
