@@ -192,7 +192,7 @@ def _open_the_port(faults: Sequence[LinkFault]) -> Advice:
 
 
 def _rejected(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:
-    errors = counted(sum(fault.times for fault in faults), "ICMP error")
+    errors = counted(sum(fault.times for fault in faults), "TCP reset" if faults[0].is_reset else "ICMP error")
     sender = f" from {faults[0].by}" if faults[0].by else ""
     text = Description(
         f"a firewall {span.verb('rejected', 'has rejected')} traffic {link} {span.text} ({errors}{sender})"

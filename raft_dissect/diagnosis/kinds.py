@@ -337,7 +337,7 @@ KINDS: dict[str, Kind] = {
         ("server_unresponsive", *_ABSENCE_EFFECTS),
         tracks_end=True,
         evidence_detector=addresses.closed_listeners,
-        remedy=Step("is not listening", "run `ss -tlnp` on its host"),
+        remedy=Step("is running, but refuses new connections", "check its listener (`ss -tlnp`) and its firewall"),
         topics=("addresses", "logs"),
     ),
     "connections_dropped": Kind(

@@ -18,7 +18,7 @@ from raft_dissect.util.units import duration
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import Absence, AbsenceKind, ClusterFacts, ServerName
+    from raft_dissect.cluster.facts import Absence, AbsenceKind, ClusterFacts, LinkFault, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.state.health import Health
     from raft_dissect.cluster.state.quorum import Quorum
@@ -31,6 +31,7 @@ _ABSENCES: dict[AbsenceKind, Step] = {
     "cut_off": Step("is cut off", "check the network and the firewalls on the path to it"),
     "unresponsive": Step("is unresponsive", "check its process and the network to it"),
 }
+_CLOSED = ("firewall", "not_listening")
 
 
 def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> tuple[Step, ...]:
@@ -201,10 +202,27 @@ def _inferred_steps(facts: ClusterFacts, health: Health, findings: Sequence[Find
     if any(KINDS[finding.kind].subject == "peers" for finding in lasting):
         step = Step(lasting[0].summary if health.leader else "", lasting[0].action)
         return (step,) if facts.link_faults or health.state in ("healthy", "degraded") else ()
-    steps = [*_faults(facts, members, lasting, findings)]
+    resets = _resets(facts, lasting)
+    resetting = {fault.receiver for fault in resets}
+    rest = members._replace(missing=tuple(absence for absence in members.missing if absence.server not in resetting))
+    lasting = [found for found in lasting if found.kind not in _CLOSED or found.servers[0] not in resetting]
+    steps = [*_about_resets(resets), *_faults(facts, rest, lasting, findings)]
     if health.leader is not None:
         steps += (*_slow_writes(findings), *_intermittent(facts, members, findings))
     return tuple(dict.fromkeys(steps))
+
+
+def _resets(facts: ClusterFacts, lasting: Sequence[Finding]) -> list[LinkFault]:
+    firewalled = {finding.servers[0] for finding in lasting if finding.kind == "firewall"}
+    return [fault for fault in facts.link_faults if fault.is_reset and not fault.ended and fault.receiver in firewalled]
+
+
+def _about_resets(resets: Sequence[LinkFault]) -> Iterator[Step]:
+    """Yield one step for each server that firewalls exclude. The members usually share their rules."""
+    for sender in dict.fromkeys(fault.sender for fault in resets):
+        names = sorted({fault.receiver for fault in resets if fault.sender == sender}, key=str)
+        fault = f"{servers(names)} {'reset' if names[1:] else 'resets'} the connections from {server(sender)}"
+        yield Step(fault, f"allow {server(sender)} in the firewall of every member")
 
 
 def _intermittent(facts: ClusterFacts, members: Quorum, findings: Sequence[Finding]) -> Iterator[Step]:

@@ -72,11 +72,14 @@ def _lost_at(facts: ClusterFacts, moment: Place) -> _Lost | None:
         facts.vantage,
         *(found.server for found in facts.rebindings if facts.vantage in found.servers),
     }
+    # A host that resets the observer's connections shows that the observer's link works. It has a finding of its own.
+    resets = (fault for fault in facts.link_faults if fault.is_reset and fault.sender == facts.vantage)
+    own |= {fault.receiver for fault in resets if fault.place <= moment <= (fault.ended or moment)}
     missing = {a.server: a for a in facts.absences if a.is_shown(moment, moment) and a.server not in own}
     sought = {lost.address: lost.place for lost in unresolved_members(facts)} if moment == _NOW else {}
     vacant = tuple(sorted(item for item in sought.items() if item[0] not in missing))[:USUAL_VOTERS]
     ends = _behind_blocked_links(facts, moment) if facts.vantage is not None or vacant else ()
-    blocked = tuple(dict.fromkeys(name for name in ends if name not in missing))
+    blocked = tuple(dict.fromkeys(name for name in ends if name not in (*missing, *own)))
     proven = (found for found in facts.rebindings if found.is_proven)  # each has a finding of its own
     misaddressed = {
         found.server for found in proven if found.first <= moment <= (found.last if found.is_over else _NOW)

@@ -60,6 +60,8 @@ EvidenceKind = Literal[
     "stalled",
     "secured",
     "refused",
+    "client_persists",
+    "server_persists",
     "selective",
     "lost_request",
     "lost_response",
@@ -71,6 +73,7 @@ EvidenceKind = Literal[
 - `sent`, `served`: payload from the client, or from the server.
 - `answered`: payload from the server, without TLS handshakes and alerts, which its proxy sends even if it is blocked.
 - `accepted`: the TCP handshake completed. `refused`: a SYN was answered with RST.
+- `client_persists`, `server_persists`: that side kept its socket after a reset, which therefore had to be repeated.
 - `lived`, `held`: the server process, or the client process, had the connection open.
 - `brief`: the connection ended immediately.
 - `greeted`, `stalled`: a client's handshake got a response in time, or did not.

@@ -275,7 +275,7 @@ FACTS: dict[str, Fact] = {
     ),
     "link_faults": _fact(
         "LinkFault",
-        "packet loss while the receiver's host was up. `kind`: `rejected` (ICMP errors from `by`), `filtered` "
+        "packet loss while the receiver's host was up. `kind`: `rejected` (ICMP/RST from `by`), `filtered` "
         "(connection attempts dropped), `blocked` (established connection stalled), `forgotten` (only some connections "
         "work), `mtu` (large segments lost), `loss` (random, at `loss_rate` from 0 to 1). `times` counts failed "
         "attempts or lost segments; `size` is the smallest lost payload",

@@ -408,6 +408,8 @@ class Engine:
             self._notices.probed(direction.stream.source, direction.stream.destination, place.time_ns)
         elif connection.ignored and (segment.length or flags & RST):
             self._notices.probe_answered(direction, segment, place)
+        elif flags & (ACK | RST) == RST:
+            self._observer.bare_reset(direction, place)
         # A traced process also sees a connection end on a timeout, which does not prove that the peer is up.
         if not (flags & (FIN | RST) and segment.has_synthesized_header and self.observations.sees_tcp):
             direction.host.note_packet(place)

@@ -65,6 +65,19 @@ class Observer:
         elif not direction.activity.last_ns and _is_ahead(direction, observed, segment):
             self._route(observed).mark("lost_request" if by_client else "lost_response", place)
 
+    def bare_reset(self, direction: Direction, place: Place) -> None:
+        """Record a RST without ACK that repeats an earlier one, even on a closed connection.
+
+        Its receiver has ignored the first. But if it answers a SYN-ACK, the sender's own host has repeated its SYN.
+        """
+        observed = direction.stream.observed
+        if observed is None or observed.end is None or place.time_ns - observed.end.place.time_ns < _SYN_TIMEOUT_NS:
+            return
+        by_client = direction.activity is observed.sent
+        if observed.end.is_reset and observed.end.by_client == by_client:
+            is_opening = observed.found is None and not (observed.sent.last_ns or observed.served.last_ns)
+            self._route(observed).mark("server_persists" if by_client and not is_opening else "client_persists", place)
+
     def payload(self, direction: Direction, segment: Segment, position: int, place: Place) -> None:
         """Process a segment with payload, before it is reassembled."""
         observed, end = direction.stream.observed, position + segment.length

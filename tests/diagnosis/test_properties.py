@@ -61,6 +61,7 @@ _ALWAYS = {
         "outbound-icmp",
         "peer-firewall-resets",
         "restart-with-leader",
+        "syns-reset.probed",
         "voter-removed",
     ),
     "member list": ("27007-", "27014-", "35323-", "44031-"),

@@ -87,7 +87,7 @@ class Absence(NamedTuple):
 class LinkFault(NamedTuple):
     """A period in which packets from one server to another were lost, while the receiver's host was up.
 
-    - `rejected`: a firewall responded with ICMP errors.
+    - `rejected`: a firewall responded with ICMP errors, or with resets in both directions.
     - `filtered`: connection attempts got no response.
     - `blocked`: an established connection delivered nothing.
     - `mtu`: large segments were lost while small ones arrived.
@@ -108,7 +108,7 @@ class LinkFault(NamedTuple):
     size: int | None = None
     """Payload size in bytes of the smallest segment that was never acknowledged; None if an empty segment was lost."""
     by: str | None = None
-    """The host that sent the ICMP errors."""
+    """The host that sent the ICMP errors or the resets."""
     loss_rate: float | None = None
     """The fraction of segments that were lost, from 0 to 1."""
     raft_flows: bool = False
@@ -117,6 +117,8 @@ class LinkFault(NamedTuple):
     """Whether other connections between the two hosts worked meanwhile, which rules out a partition."""
     is_unsent: bool = False
     """Whether the sender's host lacked a route or a MAC address for the receiver, and either end may be at fault."""
+    is_reset: bool = False
+    """Whether the firewall rejected the attempts with TCP resets."""
 
     @property
     def proves_firewall(self) -> bool:

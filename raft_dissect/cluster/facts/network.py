@@ -125,6 +125,8 @@ class Unreached(NamedTuple):
     """The attempts that a traced process shows. Packets can show the same ones, so `times` is the larger count."""
     is_prohibited: bool = False
     """Whether the latest of those failed with EACCES or EPERM: by a rule on its own host, or by an ICMPv6 error."""
+    is_reset: bool = False
+    """Whether these are refusals that count as `rejected`, because a firewall sent them."""
 
     @property
     def is_denied(self) -> bool:

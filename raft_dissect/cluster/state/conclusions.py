@@ -9,6 +9,7 @@ from raft_dissect.cluster.facts import LeaderUnknown
 from raft_dissect.cluster.state.absences import absences
 from raft_dissect.cluster.state.addressing import rebindings, with_sought_members
 from raft_dissect.cluster.state.backlogs import backlogs, is_congested
+from raft_dissect.cluster.state.exclusion import without_exclusions
 from raft_dissect.cluster.state.host_doubts import with_host_doubts
 from raft_dissect.cluster.state.host_views import host_views, without_refuted_restarts
 from raft_dissect.cluster.state.leaderless import settled
@@ -52,6 +53,7 @@ def concluded(
         return _without_silence(facts, gaps)
     facts = observable_attempts(facts, evidence)
     failures = [lost for lost in facts.unreached if not _is_explained(lost, facts)]
+    failures = without_exclusions(failures, facts, evidence)
     current = facts._replace(unreached=without_listen_overflows(failures, evidence))
     failed = outages(current, evidence)
     silences = tuple(silence for silence in facts.silences if not responses_are_stuck(silence, failed, facts.timing))

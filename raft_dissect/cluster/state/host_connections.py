@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts.hosts import Attempts, HostView
+from raft_dissect.cluster.state.exclusion import without_excluded_probes
 from raft_dissect.cluster.state.observer import would_show
 from raft_dissect.cluster.state.writes import is_recent, least_round_trip
 from raft_dissect.cluster.thresholds import MIN_REFUSALS, RECENT_NS
@@ -46,8 +47,9 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     )
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
     waits = {name: wait_ns for name, wait_ns in _client_waits(evidence, inspected) if name != view.server}
+    conclusive = _conclusive_probes(without_excluded_probes(view, facts, evidence), attempts)
     return view._replace(
-        probes=tuple(found for found in _conclusive_probes(view, attempts) if not _is_outdated(*found, view, evidence)),
+        probes=tuple(found for found in conclusive if not _is_outdated(*found, view, evidence)),
         attempts=attempts,
         transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name, wait_ns in waits.items() if wait_ns >= _SHORT_NS),

@@ -271,7 +271,8 @@ def _blocked_links(
     stuck = {failure.receiver for failure in facts.unreached if failure.kind == "untaken"}
     for outage in (outage for outage in found if outage.is_up and evidence.sees_tcp):
         if rejections := outage.of_kind("rejected"):
-            yield _fault(outage, "rejected", evidence)._replace(times=_attempts(rejections), by=rejections[0].by)
+            fault, first = _fault(outage, "rejected", evidence), rejections[0]
+            yield fault._replace(times=_attempts(rejections), by=first.by, is_reset=first.is_reset)
         elif outage.receiver not in stuck and _is_blocked(outage, found, losses, evidence):
             yield _fault(outage, _kind(outage, evidence), evidence)
 

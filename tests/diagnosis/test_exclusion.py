@@ -1,0 +1,52 @@
+"""Firewalls that reject one member with TCP resets, as `health --write` recorded them. No server is down."""
+
+import pytest
+
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+
+def output(name, command="health"):
+    return " ".join(run(command, str(TEST_DATA / f"services/{name}.pcapng.xz")).out.split())
+
+
+@pytest.mark.parametrize(
+    ("name", "cause"),
+    [
+        ("excluded-by-resets", "servers 10.77.0.2 and 10.77.0.3 reset the connections from server 10.77.0.1"),
+        ("excluded-by-resets.probed", "server fd77::5 resets the connections from server fd77::1"),
+    ],
+)
+def test_a_member_that_all_peers_reset_does_not_say_that_the_quorum_is_lost(name, cause):
+    """The other members have a leader."""
+    found = output(name)
+    assert found.startswith("unknown: ")
+    assert cause in found
+    assert "start " not in found
+    assert "refuses connections" not in found
+
+
+def test_the_report_counts_the_resets_of_a_firewall_and_does_not_suspect_the_own_link():
+    found = output("excluded-by-resets", "report")
+    assert "rejected traffic from server 10.77.0.1 to server 10.77.0.2" in found
+    assert "TCP resets from 10.77.0.2" in found
+    assert "not acknowledged" not in found
+
+
+def test_the_leader_does_not_call_a_follower_down_that_keeps_its_sockets_after_a_reset():
+    """The firewall of 10.77.0.2 resets all incoming TCP segments."""
+    found = output("follower-resets-all")
+    assert "server 10.77.0.2 resets the connections from server 10.77.0.1: allow server 10.77.0.1" in found
+    assert "is down" not in found
+
+
+def test_a_follower_that_its_running_leader_refuses_calls_no_other_member_down():
+    """Both peers of 10.77.0.1 reset its SYNs, and its established connections work."""
+    found = output("syns-reset.probed")
+    assert "server 10.77.0.2 is running, but refuses new connections" in found
+    assert "10.77.0.3" not in found
+
+
+def test_a_first_refusal_is_not_called_a_restart():
+    """At 10.77.0.3, whose firewall resets a peer's SYNs. The first arrives just before the end."""
+    assert "10.77.0.3 refused connections moments ago; check the log and the firewall" in output("syns-reset.first")
