@@ -80,6 +80,26 @@ def closed_port(name: ServerName, evidence: Evidence) -> Place | None:
     return first if first and refused.within(first.time_ns + thresholds.BLOCKED_NS, last_sent.time_ns) else None
 
 
+def keeps_connection(name: ServerName, refusal: Place, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether a connection that a server's host had opened to a peer before a refusal is still in use.
+
+    Inside TLS, such a connection is recognized as the server's own only after several messages.
+    """
+    own, peers = {*evidence.hosts(name)}, [server.name for server in facts.servers if server.name != name]
+    if any(own.intersection(evidence.hosts(peer)) for peer in peers):
+        return False  # on a shared host, the connections may be those of another server
+    after_ns = refusal.time_ns + thresholds.IN_FLIGHT_NS
+    # An exit would have reset the connection, whichever side used it.
+    return any(
+        held.is_established
+        and (held.accepted or refusal) <= refusal
+        and max(held.sent.last_ns, held.served.last_ns) > after_ns
+        for peer in peers
+        for route in evidence.routes(peer, name)
+        for held in route.open
+    )
+
+
 def may_have_lost_address(name: ServerName, evidence: Evidence) -> bool:
     """Whether another host may be refusing the connections to a server that keeps sending from a second address.
 
@@ -202,7 +222,8 @@ class _Server:
             return None
         ended = self._back(gap, failures)
         is_own = (begun is not None and self._may_be_exit(begun)) or (
-            any(map(self._is_own_port, failures)) and not self._keeps_connection(refusal, ended)
+            any(map(self._is_own_port, failures))
+            and (ended is not None or not keeps_connection(self._name, refusal, self._facts, self._evidence))
         )
         found = _REFUSED if is_own else attempts("address refused")
         return Episode(self._name, found, begun or refusal, begun or refusal, ended, "refused")
@@ -263,26 +284,6 @@ class _Server:
             return False
         is_rapid = last_ns - first_ns < (refusal.times - 1) * thresholds.RETRY_NS
         return is_rapid or bool(evidence.raft_from(refusal.sender).within(first_ns - self._timing.campaign_ns, last_ns))
-
-    def _keeps_connection(self, refusal: Place, ended: Place | None) -> bool:
-        """Whether a connection that the server's host had opened to a peer before a refusal is still in use.
-
-        Inside TLS, such a connection is recognized as the server's own only after several messages.
-        """
-        evidence, own = self._evidence, {*self._evidence.hosts(self._name)}
-        peers = [server.name for server in self._facts.servers if server.name != self._name]
-        if ended is not None or any(own.intersection(evidence.hosts(peer)) for peer in peers):
-            return False  # on a shared host, the connections may be those of another server
-        routes = [route for peer in peers for route in evidence.routes(peer, self._name)]
-        after_ns = refusal.time_ns + thresholds.IN_FLIGHT_NS
-        # An exit would have reset the connection, whichever side used it.
-        return any(
-            held.is_established
-            and (held.accepted or refusal) <= refusal
-            and max(held.sent.last_ns, held.served.last_ns) > after_ns
-            for route in routes
-            for held in route.open
-        )
 
     @cached_property
     def _exits(self) -> dict[SilentPeriod, Place]:

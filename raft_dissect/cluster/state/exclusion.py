@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.down import closed_port
-from raft_dissect.cluster.thresholds import IN_FLIGHT_NS, RETRY_NS, TOGETHER_NS
+from raft_dissect.cluster.state.down import closed_port, keeps_connection
+from raft_dissect.cluster.thresholds import RETRY_NS, TOGETHER_NS
 from raft_dissect.util.addresses import split
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ def _exclusions(
     rebound = {name for found in facts.rebindings for name in found.servers}  # a second host would look the same
     refusals = [lost for lost in failures if lost.kind == "refused" and rebound.isdisjoint(lost[:2])]
     proven = {lost for lost in refusals if _ignores_resets(lost, evidence)}
-    running = (lost for lost in refusals if lost in proven or _kept_running(lost, evidence))
+    running = (lost for lost in refusals if lost in proven or _kept_running(lost, facts, evidence))
     return proven, [lost for lost in running if not _reaches_a_member(lost, facts, evidence)]
 
 
@@ -56,12 +56,10 @@ def _ignores_resets(refusal: Unreached, evidence: Evidence) -> bool:
     return shown is not None and not evidence.at_port(name, "accepted", sender).within(first_ns, shown.time_ns)
 
 
-def _kept_running(refusal: Unreached, evidence: Evidence) -> bool:
-    """Whether a server sent Raft traffic while it refused connections."""
-    name, last_ns = refusal.receiver, refusal.last.time_ns
-    is_connected = evidence.process(name).first_gap(last_ns, last_ns + IN_FLIGHT_NS) is None
-    is_sending = evidence.raft_from(name).first_from(last_ns + IN_FLIGHT_NS) is not None
-    return (is_connected and is_sending) or closed_port(name, evidence) is not None
+def _kept_running(refusal: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether a server used its connections while it refused new ones."""
+    name = refusal.receiver
+    return keeps_connection(name, refusal.place, facts, evidence) or closed_port(name, evidence) is not None
 
 
 def _reaches_a_member(refusal: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
