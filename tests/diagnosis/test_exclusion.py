@@ -50,3 +50,9 @@ def test_a_follower_that_its_running_leader_refuses_calls_no_other_member_down()
 def test_a_first_refusal_is_not_called_a_restart():
     """At 10.77.0.3, whose firewall resets a peer's SYNs. The first arrives just before the end."""
     assert "10.77.0.3 refused connections moments ago; check the log and the firewall" in output("syns-reset.first")
+
+
+def test_a_host_that_resets_the_packets_of_a_peer_does_not_blame_it_for_a_failed_probe():
+    found = output("resets-one-peer.probed")
+    assert "server 10.77.0.2 listens, but its host resets the connections from server 10.77.0.1" in found
+    assert "cannot be reached" not in found

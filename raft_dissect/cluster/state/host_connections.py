@@ -83,7 +83,9 @@ def _conclusive_probes(view: HostView, attempts: Attempts) -> tuple[tuple[Server
     """Omit the failures that the host may have caused. What it does to its server's packets, it may do to probes."""
     own_doing = {"timeout"} if attempts.ignored or attempts.dropped_locally else set()
     own_doing |= {"refused", "rejected"} if attempts.rejected_locally else set()
-    untested = *attempts.unsent, *attempts.unresolved
+    # A rule that resets a peer's packets also resets its responses to a probe.
+    silent = (name for name, probe in view.probes if probe.outcome == "timeout" and name in attempts.failing)
+    untested = *attempts.unsent, *attempts.unresolved, *(silent if attempts.is_resetting else ())
     return tuple(
         (name, probe) for name, probe in view.probes if probe.outcome not in own_doing and name not in untested
     )
