@@ -398,12 +398,19 @@ def _for_absence(facts: ClusterFacts, absence: Absence) -> Step:
     elif absence.kind == "gone" and resolved:
         default = default._replace(action=f"check its host, its link, and that {resolved} is its address")
     elif absence.causes == ("address_changed",):
-        host = facts.new_host(absence.server)
-        action = f"check whether it has moved to {host}" if host else "check which host has that address"
-        default = Step("does not respond at its address", action)
+        default = Step("does not respond at its address", _for_address(facts, absence.server))
     elif absence.kind == "unresponsive":
         default = default._replace(action=_for_silence(facts, absence) or default.action)
     return default
+
+
+def _for_address(facts: ClusterFacts, name: ServerName) -> str:
+    """Return the action for a doubtful address. If no other host or address shows, a firewall looks the same."""
+    if host := facts.new_host(name):
+        return f"check whether it has moved to {host}"
+    if any((found.server, found.basis, found.is_over) == (name, "new_host", False) for found in facts.rebindings):
+        return "check its firewall, and that its host still has that address"
+    return "check which host has that address"
 
 
 def _for_silence(facts: ClusterFacts, absence: Absence) -> str | None:

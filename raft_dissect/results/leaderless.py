@@ -52,7 +52,7 @@ def why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], step
         return joined(": ", (isolated.summary, detail)), isolated.action
     if any(absence.evidence == "exited" and absence.unwatched for absence in facts.absences):
         return "the watched process exited, and a restart would not show", "give --process the program's name"
-    if len(facts.hosts) == 1 and (step := _left_out(facts, facts.hosts[0]) or _unconnected(facts, facts.hosts[0])):
+    if len(facts.hosts) == 1 and (step := _own_symptom(facts, facts.hosts[0], steps)):
         return step.fault, step.action
     cause = facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"
     if cause == "begun_midway" and (pause := leader_pause(facts, JUST_NOW_NS)):
@@ -70,6 +70,21 @@ def leader_pause(facts: ClusterFacts, least_ns: int) -> str:
     if last is None or silent_ns < least_ns:
         return ""
     return f"no heartbeat from the last leader ({server(last.leader)}) has been seen for {duration(silent_ns / 1e9)}"
+
+
+def _own_symptom(facts: ClusterFacts, view: HostView, steps: Sequence[Step]) -> Step | None:
+    """Describe what an inspected server lacks. A known fault says more about missing data."""
+    return (None if steps else _undelivered(view)) or _left_out(facts, view) or _unconnected(facts, view)
+
+
+def _undelivered(view: HostView) -> Step | None:
+    if view.server is None or not view.attempts.undelivered:
+        return None
+    peers = servers(view.attempts.undelivered)
+    return Step(
+        f"{server(view.server)} sees no leader, and has not received data that {peers} sent to its port",
+        f"check its firewall and the path's MTU, and run `health` on {peers}",
+    )
 
 
 def _left_out(facts: ClusterFacts, view: HostView) -> Step | None:

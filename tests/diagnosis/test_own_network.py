@@ -1,4 +1,4 @@
-"""Faults in the network settings of a host, as `health --write` recorded them in a cluster of three."""
+"""Faults in the network settings of a host, as `health --write` recorded them, mostly in a cluster of three."""
 
 import pytest
 
@@ -247,3 +247,15 @@ def test_peers_are_not_blamed_for_closing_the_connections_that_the_own_firewall_
     """The leader's firewall answers each ServerHello with a reset, so its probes receive no data."""
     found = line("resets-tls-responses")
     assert "server 10.77.0.3 cannot connect to servers 10.77.0.1 and 10.77.0.2: check that its own firewall" in found
+
+
+def test_a_member_without_a_leader_says_that_data_for_its_port_is_missing():
+    """The firewall of the stand-by fd77::1 drops packets to its port. The leader's retransmissions have backed off."""
+    found = line("standby-drops-port")
+    assert "fd77::1 sees no leader, and has not received data that server fd77::5 sent to its port" in found
+    assert "check its firewall and the path's MTU" in found
+
+
+def test_a_peer_that_may_have_lost_its_ipv6_address_may_also_have_a_firewall():
+    """The firewall of fd77::3 drops packets to its port, and only its open sockets still send."""
+    assert "fd77::3 does not respond at its address: check its firewall, and" in line("peer-drops-port-ipv6")

@@ -57,6 +57,8 @@ class Attempts(NamedTuple):
     """The MAC address to which packets for the server's address are sent, if its host sends from a different one."""
     unresolved: tuple[ServerName, ...] = ()
     """The peers whose ARP replies or neighbour advertisements arrive at the server's host, which ignores them."""
+    undelivered: tuple[ServerName, ...] = ()
+    """The peers whose sequence numbers show data for the server's port that its host has never acknowledged."""
 
     @property
     def unsent(self) -> tuple[ServerName, ...]:

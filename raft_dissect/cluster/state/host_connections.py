@@ -44,6 +44,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
         dropped_locally=_dropped_locally(view, facts, evidence),
         ignored=tuple(dict.fromkeys((*attempts.ignored, *ignored))),
         unresolved=_unresolved(view, facts, evidence),
+        undelivered=_undelivered(view, facts, evidence),
     )
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
     waits = {name: wait_ns for name, wait_ns in _client_waits(evidence, inspected) if name != view.server}
@@ -165,6 +166,14 @@ def _unresolved(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tupl
     failed |= {lost.receiver for lost in own if lost.kind == "unreachable"}
     ignored = (name for name in evidence.ignored_by(view.server, end_ns - RECENT_NS, end_ns) if name in failed)
     return tuple(name for name in ignored if not (view.responds(name) or _was_reached(name, view.server, evidence)))
+
+
+def _undelivered(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:
+    """Return the peers whose data is missing. A short check sees keep-alives, but may miss every retransmission."""
+    own, since_ns = view.server, evidence.end.time_ns - RECENT_NS
+    if own is None:
+        return ()
+    return tuple(name for name, _ in facts.listed if evidence.at_port(own, "lost_request", name).first_from(since_ns))
 
 
 def _was_reached(name: ServerName, own: ServerName, evidence: Evidence) -> bool:
