@@ -1,4 +1,4 @@
-"""Firewalls that reject one member with TCP resets, as `health --write` recorded them. No server is down."""
+"""Firewalls that reject one member with resets or ICMP, as `health --write` recorded them. No server is down."""
 
 import pytest
 
@@ -56,3 +56,15 @@ def test_a_host_that_resets_the_packets_of_a_peer_does_not_blame_it_for_a_failed
     found = output("resets-one-peer.probed")
     assert "server 10.77.0.2 listens, but its host resets the connections from server 10.77.0.1" in found
     assert "cannot be reached" not in found
+
+
+def test_a_rejection_with_port_unreachable_lasts_although_the_traced_process_sees_refusals():
+    """At the leader. 10.77.0.1 has the default rule of `iptables -j REJECT`."""
+    found = output("port-unreachable.leader")
+    assert found.startswith("degraded: ")
+    assert "server 10.77.0.1 is behind a firewall" in found
+
+
+def test_rejected_responses_to_a_client_are_no_second_cluster():
+    """10.77.0.3 probes this member, and its own firewall rejects the SYN-ACKs."""
+    assert "cluster 2" not in output("excluded-by-icmp.probed")

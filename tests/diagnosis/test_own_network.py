@@ -55,7 +55,7 @@ def test_a_host_that_drops_its_own_packets_blames_no_peer(name):
 def test_a_server_behind_the_default_reject_rule_is_not_down():
     """The firewall of 10.77.0.1 responds with "port unreachable", which `connect` reports as a refusal."""
     found = line("port-unreachable")
-    assert "open the port of server 10.77.0.1 in the firewall" in found
+    assert "server 10.77.0.1 is behind a firewall" in found
     assert "is down" not in found
 
 

@@ -35,6 +35,8 @@ _REJECTION_WEIGHT = 3
 """An ICMP rejection counts as this many connection attempts, because it makes the sender back off."""
 _MANY_ATTEMPTS = 8
 """Minimum number of connection attempts to a single host. Fewer attempts could come from any client."""
+_TO_ANY_PORT = ("unacknowledged", "rejected")
+"""These failures also happen to a server's packets for a client's port."""
 
 
 class EncryptedClusters:
@@ -181,7 +183,7 @@ class EncryptedClusters:
             )
             for attempt in self.reach.by_address()
             if attempt.kind not in ("unresolved", "too_big")
-            and (attempt.kind != "unacknowledged" or attempt.address in observations.routes)  # not to a client's port
+            and (attempt.kind not in _TO_ANY_PORT or attempt.address in observations.routes)
             and (attempt.ended is None or _is_mutual(str(attempt.sender), attempt.address, observations))
             and attempt.last.time_ns - attempt.place.time_ns >= SECOND_NS
         ]

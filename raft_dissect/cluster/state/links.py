@@ -155,10 +155,17 @@ def _recovery(failures: Sequence[Unreached], facts: ClusterFacts, evidence: Evid
     proofs += [max(each.ended, last.last) for each in failures if each.ended and each.ended.time_ns >= since_ns]
     outage = Outage(sender, receiver, (*failures,), None)
     if not (_are_large(failures) or _is_overtaken(outage, evidence)):
-        answered = evidence.at_port(receiver, "accepted", sender) | evidence.at_port(receiver, "refused", sender)
-        proofs.append(answered.first_from(after_ns))
+        proofs.append(evidence.at_port(receiver, "accepted", sender).first_from(after_ns))
+        if last.kind != "rejected" or _is_refused_later(last, facts, evidence):
+            proofs.append(evidence.at_port(receiver, "refused", sender).first_from(after_ns))
     proofs.append(_resumed(outage, facts, evidence))
     return min(filter(None, proofs), default=None)
+
+
+def _is_refused_later(rejection: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether refusals after a rejection are resets. To a traced process, "port unreachable" is a refusal too."""
+    own = (lost for lost in facts.unreached if lost[:2] == rejection[:2] and lost.kind == "refused")
+    return not evidence.is_traced(rejection.sender) or any(lost.captured and lost.last > rejection.last for lost in own)
 
 
 def _resumed(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Place | None:
