@@ -461,7 +461,7 @@ class Observations:
 
     def __init__(self) -> None:
         self.hosts: dict[str, Activity] = {}
-        """The periods in which each host sent TCP packets, counting only packets captured on an interface."""
+        """The periods in which each host sent TCP packets or rejected some, as captured on an interface."""
         self.neighbours = NeighbourRequests()
         self.probes = CapturedProbes()
         self.hardware = HardwareAddresses()

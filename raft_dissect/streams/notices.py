@@ -194,6 +194,8 @@ class Notices:
         place: Place,
     ) -> None:
         """`quoted` is the start of the TCP header that caused the error."""
+        if kind == "rejected" and by == destination and (activity := self._observed.hosts.get(host_text(by))):
+            activity.note(*place)  # ICMP is rate-limited, so the errors for other connections may be the only ones
         if len(quoted) < 4 or opens_probe(quoted):
             return
         host, port, requester = host_text(destination), int.from_bytes(quoted[2:4], "big"), host_text(source)

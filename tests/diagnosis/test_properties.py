@@ -54,6 +54,7 @@ _ALWAYS = {
         "back-after-probe",
         "blocking-switch.follower",
         "drops-long-packets",
+        "excluded-by-icmp.probed",
         "frozen-sole-voter",
         "leader-path-blocked",
         "leaders-crash",
