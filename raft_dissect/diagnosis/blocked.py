@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.thresholds import IN_FLIGHT_NS, LARGE_SEGMENT
@@ -42,6 +43,20 @@ def blocked_links(facts: ClusterFacts) -> Iterator[Finding]:
             by_receiver.setdefault(fault.receiver, []).append(fault)
     for own in by_receiver.values():
         yield with_lost_leader(facts, _one_direction(facts, own))
+
+
+def exclusions(facts: ClusterFacts, moment: Place | None = None) -> list[LinkFault]:
+    """Return the rejections that suggest rules against one sender: resets, or ICMP errors from several receivers.
+
+    They show that the sender's own link works. `moment` selects those of an earlier time than the end.
+    """
+    current = [
+        fault
+        for fault in facts.link_faults
+        if fault.is_by_receiver and (fault.place <= moment <= (fault.ended or moment) if moment else not fault.ended)
+    ]
+    senders = Counter(sender for sender, _ in {fault[:2] for fault in current})
+    return [fault for fault in current if fault.is_reset or senders[fault.sender] > 1]
 
 
 def _isolated(mutual: Sequence[LinkFault], fault: LinkFault) -> set[ServerName]:

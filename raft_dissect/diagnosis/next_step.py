@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.recurrence import recurring
 from raft_dissect.cluster.thresholds import STABLE_NS
+from raft_dissect.diagnosis.blocked import exclusions
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import host_hints, slow_peers
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
@@ -202,26 +203,24 @@ def _inferred_steps(facts: ClusterFacts, health: Health, findings: Sequence[Find
     if any(KINDS[finding.kind].subject == "peers" for finding in lasting):
         step = Step(lasting[0].summary if health.leader else "", lasting[0].action)
         return (step,) if facts.link_faults or health.state in ("healthy", "degraded") else ()
-    resets = _resets(facts, lasting)
-    resetting = {fault.receiver for fault in resets}
-    rest = members._replace(missing=tuple(absence for absence in members.missing if absence.server not in resetting))
-    lasting = [found for found in lasting if found.kind not in _CLOSED or found.servers[0] not in resetting]
-    steps = [*_about_resets(resets), *_faults(facts, rest, lasting, findings)]
+    firewalled = {finding.servers[0] for finding in lasting if finding.kind == "firewall"}
+    rejections = [fault for fault in exclusions(facts) if fault.receiver in firewalled]
+    rejecting = {fault.receiver for fault in rejections}
+    rest = members._replace(missing=tuple(absence for absence in members.missing if absence.server not in rejecting))
+    lasting = [found for found in lasting if found.kind not in _CLOSED or found.servers[0] not in rejecting]
+    steps = [*_about_exclusions(rejections), *_faults(facts, rest, lasting, findings)]
     if health.leader is not None:
         steps += (*_slow_writes(findings), *_intermittent(facts, members, findings))
     return tuple(dict.fromkeys(steps))
 
 
-def _resets(facts: ClusterFacts, lasting: Sequence[Finding]) -> list[LinkFault]:
-    firewalled = {finding.servers[0] for finding in lasting if finding.kind == "firewall"}
-    return [fault for fault in facts.link_faults if fault.is_reset and not fault.ended and fault.receiver in firewalled]
-
-
-def _about_resets(resets: Sequence[LinkFault]) -> Iterator[Step]:
+def _about_exclusions(rejections: Sequence[LinkFault]) -> Iterator[Step]:
     """Yield one step for each server that firewalls exclude. The members usually share their rules."""
-    for sender in dict.fromkeys(fault.sender for fault in resets):
-        names = sorted({fault.receiver for fault in resets if fault.sender == sender}, key=str)
-        fault = f"{servers(names)} {'reset' if names[1:] else 'resets'} the connections from {server(sender)}"
+    for sender in dict.fromkeys(fault.sender for fault in rejections):
+        own = [fault for fault in rejections if fault.sender == sender]
+        names = sorted({fault.receiver for fault in own}, key=str)
+        verb = "reset" if all(fault.is_reset for fault in own) else "reject"
+        fault = f"{servers(names)} {verb}{'s' * (len(names) == 1)} the connections from {server(sender)}"
         yield Step(fault, f"allow {server(sender)} in the firewall of every member")
 
 

@@ -11,6 +11,7 @@ from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
 from raft_dissect.cluster.thresholds import IN_FLIGHT_NS
 from raft_dissect.diagnosis.addresses import unresolved_members
+from raft_dissect.diagnosis.blocked import exclusions
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.missing import STATES, seconds_of
 from raft_dissect.diagnosis.words import bring_back, capital, listed, seconds_between, seen_from, server, servers
@@ -72,9 +73,7 @@ def _lost_at(facts: ClusterFacts, moment: Place) -> _Lost | None:
         facts.vantage,
         *(found.server for found in facts.rebindings if facts.vantage in found.servers),
     }
-    # A host that resets the observer's connections shows that the observer's link works. It has a finding of its own.
-    resets = (fault for fault in facts.link_faults if fault.is_reset and fault.sender == facts.vantage)
-    own |= {fault.receiver for fault in resets if fault.place <= moment <= (fault.ended or moment)}
+    own |= {fault.receiver for fault in exclusions(facts, moment) if fault.sender == facts.vantage}  # have findings
     missing = {a.server: a for a in facts.absences if a.is_shown(moment, moment) and a.server not in own}
     sought = {lost.address: lost.place for lost in unresolved_members(facts)} if moment == _NOW else {}
     vacant = tuple(sorted(item for item in sought.items() if item[0] not in missing))[:USUAL_VOTERS]

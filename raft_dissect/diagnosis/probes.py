@@ -18,6 +18,7 @@ from raft_dissect.cluster.state.hosts import (
     voters_of,
 )
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+from raft_dissect.diagnosis.blocked import exclusions
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import FULL_SIZED_PING, listed, quorum_impact, server, servers
 from raft_dissect.util.addresses import is_loopback, split
@@ -119,6 +120,8 @@ def leave_loopback(member: Member) -> str:
 
 
 def _failed_probes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
+    rejecting = {fault.receiver for fault in exclusions(facts) if fault.sender == view.server}
+    view = view._replace(probes=tuple(found for found in view.probes if found[0] not in rejecting))  # have findings
     if (isolation := _isolation(facts, view)) is not None:
         if not lacks_address(facts, view):
             yield isolation

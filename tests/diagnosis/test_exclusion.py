@@ -15,14 +15,17 @@ def output(name, command="health"):
     [
         ("excluded-by-resets", "servers 10.77.0.2 and 10.77.0.3 reset the connections from server 10.77.0.1"),
         ("excluded-by-resets.probed", "server fd77::5 resets the connections from server fd77::1"),
+        ("excluded-by-icmp", "servers node1 and node3 reject the connections from server node2: allow server node2"),
+        ("excluded-by-icmp.probed", "servers 10.77.0.1 and 10.77.0.3 reject the connections from server 10.77.0.2"),
     ],
 )
-def test_a_member_that_all_peers_reset_does_not_say_that_the_quorum_is_lost(name, cause):
+def test_a_member_that_all_peers_reject_does_not_say_that_the_quorum_is_lost(name, cause):
     """The other members have a leader."""
     found = output(name)
     assert found.startswith("unknown: ")
     assert cause in found
     assert "start " not in found
+    assert "quorum is lost" not in found
     assert "refuses connections" not in found
 
 

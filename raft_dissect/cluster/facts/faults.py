@@ -119,6 +119,8 @@ class LinkFault(NamedTuple):
     """Whether the sender's host lacked a route or a MAC address for the receiver, and either end may be at fault."""
     is_reset: bool = False
     """Whether the firewall rejected the attempts with TCP resets."""
+    is_by_receiver: bool = False
+    """Whether `by` is the receiver's own host."""
 
     @property
     def proves_firewall(self) -> bool:

@@ -278,8 +278,13 @@ def _blocked_links(
     stuck = {failure.receiver for failure in facts.unreached if failure.kind == "untaken"}
     for outage in (outage for outage in found if outage.is_up and evidence.sees_tcp):
         if rejections := outage.of_kind("rejected"):
-            fault, first = _fault(outage, "rejected", evidence), rejections[0]
-            yield fault._replace(times=_attempts(rejections), by=first.by, is_reset=first.is_reset)
+            first = rejections[0]
+            yield _fault(outage, "rejected", evidence)._replace(
+                times=_attempts(rejections),
+                by=first.by,
+                is_reset=first.is_reset,
+                is_by_receiver=first.by in evidence.hosts(outage.receiver),
+            )
         elif outage.receiver not in stuck and _is_blocked(outage, found, losses, evidence):
             yield _fault(outage, _kind(outage, evidence), evidence)
 
