@@ -68,7 +68,8 @@ class Observer:
     def bare_reset(self, direction: Direction, place: Place) -> None:
         """Record a RST without ACK that repeats an earlier one, even on a closed connection.
 
-        Its receiver has ignored the first. But if it answers a SYN-ACK, the sender's own host has repeated its SYN.
+        Its receiver still has a socket, so the first RST did not reach it. During a handshake, a client's RST instead
+        shows that the client has a socket: its firewall resets each SYN-ACK, while the socket repeats the SYN.
         """
         observed = direction.stream.observed
         if observed is None or observed.end is None or place.time_ns - observed.end.place.time_ns < _SYN_TIMEOUT_NS:

@@ -87,7 +87,7 @@ class Absence(NamedTuple):
 class LinkFault(NamedTuple):
     """A period in which packets from one server to another were lost, while the receiver's host was up.
 
-    - `rejected`: a firewall responded with ICMP errors, or with resets in both directions.
+    - `rejected`: a firewall responded with ICMP errors, or with TCP resets although the receiver had a socket.
     - `filtered`: connection attempts got no response.
     - `blocked`: an established connection delivered nothing.
     - `mtu`: large segments were lost while small ones arrived.

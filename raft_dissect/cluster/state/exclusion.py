@@ -63,7 +63,10 @@ def _kept_running(refusal: Unreached, facts: ClusterFacts, evidence: Evidence) -
 
 
 def _reaches_a_member(refusal: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether a refused host has since led, or opened a connection. A rule for new ones lets a follower follow."""
+    """Whether a refused host has since led, or opened a connection.
+
+    A follower's Raft traffic does not count, because a rule that resets only SYNs spares established connections.
+    """
     sender, since_ns = refusal.sender, refusal.place.time_ns
     if any(found.leader == sender and found.last >= refusal.place for found in facts.leaders[-1:]):
         return True
