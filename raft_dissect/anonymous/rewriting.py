@@ -130,6 +130,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
             clock_offset=old.clock_offset,
             is_closed=old.is_closed,
             failing_mtu=old.failing_mtu,
+            denied_ns=old.denied_ns,
         )
 
     process = facts.process and ServerProcess(

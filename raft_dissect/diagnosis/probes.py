@@ -53,6 +53,7 @@ def peer_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     yield from _addresses(facts, view)
     yield from _wrong_records(facts, view)
     yield from _failed_probes(facts, view)
+    yield from _uncaptured_denials(view)
     yield from _black_holes(facts, view)
     yield from _unanswered_clients(facts, view)
     yield from _past_refusals(facts, view)
@@ -134,6 +135,18 @@ def _failed_probes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
         has_failed = probe.outcome != "responded" or name in view.closing
         if has_failed and not (is_known or (name in returned and is_sending(facts, name))):
             yield _failed_probe(facts, view, name, probe)
+
+
+def _uncaptured_denials(view: HostView) -> Iterator[Finding]:
+    """Yield the refusals that either end may have sent. Those that are known to be local have their own finding."""
+    peers = [name for name in view.attempts.uncaptured if name not in view.attempts.unsent]
+    if view.server is not None and peers:
+        text = Description(
+            f"{_origin(view)} cannot connect to {servers(peers)}",
+            "the probes are refused, but the capture shows no packet of them",
+        )
+        advice = Advice(f"check the outbound rules of its own firewall, then run `health` on {servers(peers)}")
+        yield _warning("probe_failed", [view.server, *peers], text, advice)
 
 
 def _black_holes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:

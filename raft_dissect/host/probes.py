@@ -170,7 +170,7 @@ def _probe(endpoint: str, seconds: float, issuers: list[bytes], api: Api | None)
     """
     host, port = split(endpoint)
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    deadline = time.monotonic() + seconds
+    begun_ns, deadline = time.time_ns(), time.monotonic() + seconds
     with suppress(OSError, ValueError, OverflowError), socket.socket(family) as connection:
         socket.inet_pton(family, host.partition("%")[0])  # otherwise `connect` would look up a malformed address
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, PROBE_MSS)
@@ -185,7 +185,8 @@ def _probe(endpoint: str, seconds: float, issuers: list[bytes], api: Api | None)
             if error.errno == errno.EADDRNOTAVAIL and _has_source_address(family, host, int(port)):
                 return Probe(endpoint, "no_port")
             outcome = "rejected" if _was_rejected(connection) else _ERRORS.get(error.errno)
-            return outcome and Probe(endpoint, outcome)
+            denied_ns = begun_ns if outcome in ("refused", "rejected") else None
+            return outcome and Probe(endpoint, outcome, denied_ns=denied_ns)
         found = _handshake(connection, endpoint, issuers, api)
         if found.outcome != "responded" or time.monotonic() > deadline:
             return found

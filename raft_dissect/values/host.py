@@ -70,6 +70,8 @@ class Probe(NamedTuple):
     """Whether the connection was closed without any data, as by a proxy without a backend, or a server without TLS."""
     failing_mtu: int | None = None
     """The MTU of this host's route in bytes, if a second connection showed that the path drops full-sized segments."""
+    denied_ns: int | None = None
+    """When an attempt that was refused or rejected began, in nanoseconds since the epoch."""
 
     @property
     def is_api_unavailable(self) -> bool:

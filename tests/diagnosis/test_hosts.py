@@ -631,3 +631,20 @@ def test_refusals_show_a_firewall_only_if_a_later_inspection_finds_the_listener(
     file = tmp_path / "at2.pcapng"
     file.write_bytes(b"".join(pcapng_file([*packets, look] if seconds > 5 else [look, *packets], 1)))
     assert ("inbound_failed" in health(str(file))["findings"]) == is_firewall
+
+
+@pytest.mark.parametrize(
+    ("denied_at", "subject"),
+    [
+        pytest.param(-0.5, "10.0.0.3", id="before the capture"),
+        pytest.param(5, "2", id="during the capture"),
+        pytest.param(9.7, "10.0.0.3", id="while its packets may be buffered"),
+    ],
+)
+def test_a_probe_without_packets_implicates_its_own_host_only_if_the_capture_would_show_them(
+    capture, denied_at, subject
+):
+    facts = host(2, probes={})
+    refused = Probe(address(3), "refused", denied_ns=START + int(denied_at * SECOND))
+    record = health(capture(facts._replace(probes=(*facts.probes[:2], refused)), FOLLOWING))
+    assert re.match(r"server (\S+) ", record["next_step"])[1] == subject

@@ -259,3 +259,15 @@ def test_a_member_without_a_leader_says_that_data_for_its_port_is_missing():
 def test_a_peer_that_may_have_lost_its_ipv6_address_may_also_have_a_firewall():
     """The firewall of fd77::3 drops packets to its port, and only its open sockets still send."""
     assert "fd77::3 does not respond at its address: check its firewall, and" in line("peer-drops-port-ipv6")
+
+
+def test_a_rule_that_resets_only_new_outbound_connections_blames_no_peer():
+    """10.77.0.2 keeps following its leader, so only the probes meet its rule."""
+    found = line("resets-own-syns.probed")
+    assert "server 10.77.0.2 cannot connect to servers 10.77.0.1 and 10.77.0.3: check the outbound rules" in found
+
+
+def test_a_refusal_without_any_packet_leaves_both_hosts_as_suspects():
+    """10.77.0.2 resets its own connections to the other follower, with which it exchanges no traffic."""
+    found = line("resets-one-follower.probed")
+    assert found.endswith("check the outbound rules of its own firewall, then run `health` on server 10.77.0.3\n")

@@ -5,6 +5,7 @@ import ssl
 import subprocess
 import sys
 import threading
+import time
 from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
@@ -134,8 +135,10 @@ def test_a_server_without_tls_responds_by_closing_and_sees_the_mark_of_a_probe()
 def test_a_closed_port_refuses_and_a_process_that_accepts_nothing_stalls():
     with socket.socket() as closed, socket.create_server(("127.0.0.1", 0)) as hung:
         closed.bind(("127.0.0.1", 0))
+        begun_ns = time.time_ns()
         found = probe([member(closed), member(hung)], 1)
     assert [result.outcome for result in found] == ["refused", "stalled"]
+    assert begun_ns <= found[0].denied_ns <= time.time_ns()
 
 
 @needs_clusters()

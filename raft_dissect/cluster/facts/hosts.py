@@ -59,6 +59,11 @@ class Attempts(NamedTuple):
     """The peers whose ARP replies or neighbour advertisements arrive at the server's host, which ignores them."""
     undelivered: tuple[ServerName, ...] = ()
     """The peers whose sequence numbers show data for the server's port that its host has never acknowledged."""
+    uncaptured: tuple[ServerName, ...] = ()
+    """The peers whose probes were refused or rejected, although the capture has no SYN of them.
+
+    A local rule does that, and so does a real refusal inside IPsec or on an interface that is not captured.
+    """
 
     @property
     def unsent(self) -> tuple[ServerName, ...]:

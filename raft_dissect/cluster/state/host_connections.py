@@ -8,7 +8,7 @@ from raft_dissect.cluster.facts.hosts import Attempts, HostView
 from raft_dissect.cluster.state.exclusion import without_excluded_probes
 from raft_dissect.cluster.state.observer import would_show
 from raft_dissect.cluster.state.writes import is_recent, least_round_trip
-from raft_dissect.cluster.thresholds import MIN_REFUSALS, RECENT_NS
+from raft_dissect.cluster.thresholds import IN_FLIGHT_NS, MIN_REFUSALS, RECENT_NS
 from raft_dissect.observed.client_activity import LONG_NS
 from raft_dissect.observed.saturation import MIN_TRANSFER_BYTES
 from raft_dissect.observed.slow_writes import SLOW_NS
@@ -39,8 +39,10 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     view = view._replace(probes=tuple(probes))
     ignored = (name for name, is_ignored in answered.items() if is_ignored and name != view.server)
     attempts = _attempts(view, facts.listed, observations, inspected.unreached, end_ns)
+    uncaptured = tuple(_uncaptured(view, facts, evidence, observations))
     attempts = attempts._replace(
-        rejected_locally=_rejected_locally(view, facts, evidence),
+        uncaptured=uncaptured,
+        rejected_locally=_rejected_locally(view, uncaptured, facts, evidence),
         dropped_locally=_dropped_locally(view, facts, evidence),
         ignored=tuple(dict.fromkeys((*attempts.ignored, *ignored))),
         unresolved=_unresolved(view, facts, evidence),
@@ -86,7 +88,7 @@ def _conclusive_probes(view: HostView, attempts: Attempts) -> tuple[tuple[Server
     own_doing |= {"refused", "rejected"} if attempts.rejected_locally else set()
     # A rule that resets a peer's packets also resets its responses to a probe.
     silent = (name for name, probe in view.probes if probe.outcome == "timeout" and name in attempts.failing)
-    untested = *attempts.unsent, *attempts.unresolved, *(silent if attempts.is_resetting else ())
+    untested = *attempts.unsent, *attempts.unresolved, *attempts.uncaptured, *(silent if attempts.is_resetting else ())
     return tuple(
         (name, probe) for name, probe in view.probes if probe.outcome not in own_doing and name not in untested
     )
@@ -118,20 +120,44 @@ def _statement_waits(
     return tuple((last - first) / SECOND_NS for first, last in waits) if is_notable else ()
 
 
-def _rejected_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:
-    """Return the remote peers whose refusals show only in system calls, and in no packet."""
+def _uncaptured(
+    view: HostView, facts: ClusterFacts, evidence: Evidence, observations: Observations
+) -> Iterator[ServerName]:
+    """Yield the remote peers with a denied probe whose SYN the capture lacks, although it was running."""
+    if view.server is None or view.is_stopped or not evidence.sees_tcp:
+        return
+    end_ns, members = evidence.end.time_ns, dict(facts.listed)
+    recent = [probe for found in (*view.earlier, view.facts) for probe in found.probes or ()]
+    covered = range(view.first.time_ns, end_ns - SECOND_NS)  # the newest packets may still be in the ring
+    for name, latest in view.probes:
+        times = (probe.denied_ns for probe in recent if probe.address == latest.address and probe.denied_ns)
+        denied_ns = max((time_ns for time_ns in times if time_ns in covered), default=None)
+        if latest.denied_ns and denied_ns and _is_remote(name, view.server, evidence):
+            hosts, since_ns = {*map(canonical, members[name].hosts)}, denied_ns - IN_FLIGHT_NS
+            last = observations.probes.last_until(hosts, port_number(latest.address), end_ns)
+            if (last is None or last.time_ns < since_ns) and not evidence.drops.first_from(since_ns):
+                yield name
+
+
+def _is_remote(name: ServerName, own: ServerName, evidence: Evidence) -> bool:
+    return not any(host in evidence.hosts(own) or is_loopback(host) for host in evidence.hosts(name))
+
+
+def _rejected_locally(
+    view: HostView, uncaptured: Sequence[ServerName], facts: ClusterFacts, evidence: Evidence
+) -> tuple[ServerName, ...]:
+    """Return the remote peers whose refusals show only in system calls or in probes, and in no packet."""
     if view.server is None or not evidence.sees_tcp:
         return ()
     own = [lost for lost in facts.unreached if lost.sender == view.server]
     denied = (lost for lost in own if lost.is_denied and would_show(lost, evidence))
     refusing = (lost.receiver for lost in denied if lost.traced >= MIN_REFUSALS and lost.receiver not in view.unrouted)
-    captured, here = {lost.receiver for lost in own if lost.captured}, evidence.hosts(view.server)
+    captured = {lost.receiver for lost in own if lost.captured}
     rebound = {*view.misled, *(found.server for found in facts.rebindings)}  # this host may have taken that address
     names = tuple(
         name
-        for name in dict.fromkeys(refusing)
-        if name not in captured | rebound and not view.responds(name)
-        if not any(host in here or is_loopback(host) for host in evidence.hosts(name))
+        for name in dict.fromkeys((*refusing, *uncaptured))
+        if name not in captured | rebound and not view.responds(name) and _is_remote(name, view.server, evidence)
         if not _refuses_another_source(name, view.server, evidence)
     )
     # The refusal of a peer without any captured packet may have arrived on another interface.
