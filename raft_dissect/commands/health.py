@@ -24,6 +24,7 @@ from raft_dissect.commands.members import load_members
 from raft_dissect.commands.referral import (
     awaits_write,
     began_late,
+    inspected_seconds,
     may_have_second_fault,
     may_recur,
     referred_to_leader,
@@ -244,7 +245,9 @@ def _capture(options: argparse.Namespace) -> int:
         dissection.observations.supplied_members = members  # until an inspection supplies a better list
         stop = _stop_rule(options, begun, is_idle=is_idle)
         report = _watch(dissection, capture, stop, options, detected)
-        is_cut_short = stop.most < stop.least or _is_pending(dissection, options, detected)
+        # The capture also runs while the program is still starting, so it may be long enough after all.
+        is_short = max(stop.most, inspected_seconds(report)) < stop.least
+        is_cut_short = is_short or _is_pending(dissection, options, detected)
         is_unexplained = not (report.clusters or any(facts.hosts for facts in report.all_clusters))
         if not options.quiet and is_unexplained and _conditions(report, options)[0].state == "unknown":
             warn_of_silence(capture)

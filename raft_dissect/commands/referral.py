@@ -138,6 +138,12 @@ def _has_stored(facts: ClusterFacts) -> bool:
     return bool(facts.slow_stores or (facts.last_commit and not is_storing))
 
 
+def inspected_seconds(report: Report) -> float:
+    """Return how much traffic has been analyzed since the first inspection of the host; 0 if there was none."""
+    ends = ((view.first, facts.end) for facts in report.all_clusters for view in facts.hosts)
+    return max(((end.time_ns - first.time_ns) / 1e9 for first, end in ends if end), default=0)
+
+
 def with_wait_hint(conditions: tuple[Condition, ...], *, is_cut_short: bool) -> tuple[Condition, ...]:
     """Return the conditions, and suggest `--wait` where more time would decide the state.
 

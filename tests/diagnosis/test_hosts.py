@@ -8,7 +8,7 @@ import pytest
 
 from raft_dissect import api
 from raft_dissect.capture.encoding import pcapng_file
-from raft_dissect.commands.referral import with_probe_hint, with_wait_hint
+from raft_dissect.commands.referral import inspected_seconds, with_probe_hint, with_wait_hint
 from raft_dissect.results.condition import conditions
 from raft_dissect.values import Member
 from raft_dissect.values.host import HostFacts, PeerHistory, Probe, ServerProcess
@@ -648,3 +648,7 @@ def test_a_probe_without_packets_implicates_its_own_host_only_if_the_capture_wou
     refused = Probe(address(3), "refused", denied_ns=START + int(denied_at * SECOND))
     record = health(capture(facts._replace(probes=(*facts.probes[:2], refused)), FOLLOWING))
     assert re.match(r"server (\S+) ", record["next_step"])[1] == subject
+
+
+def test_the_length_of_a_check_counts_from_the_first_inspection(capture):
+    assert inspected_seconds(api.analyze(capture(host(1), LEADING, seconds=12))) == 12
