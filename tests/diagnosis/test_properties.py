@@ -94,6 +94,7 @@ _ALWAYS = {
         "lossy-leader.probed",
         "peer-address-on-leader",
         "periodic-lock",
+        "resets-own-syns",
         "route-just-restored",
     ),
 }

@@ -36,13 +36,14 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     observations, end_ns = inspected.observations, evidence.end.time_ns
     answered = dict(_answered_after_all(view, facts, observations))
     probes = ((name, Probe(probe.address, "responded") if name in answered else probe) for name, probe in view.probes)
-    view = view._replace(probes=tuple(probes))
+    uncaptured = dict(_uncaptured(view, facts, evidence, observations))
+    view = view._replace(probes=tuple(found for found in probes if found[0] not in uncaptured))
     ignored = (name for name, is_ignored in answered.items() if is_ignored and name != view.server)
     attempts = _attempts(view, facts.listed, observations, inspected.unreached, end_ns)
-    uncaptured = tuple(_uncaptured(view, facts, evidence, observations))
+    traceless = tuple(name for name, may_be_dropped in uncaptured.items() if not may_be_dropped)
     attempts = attempts._replace(
-        uncaptured=uncaptured,
-        rejected_locally=_rejected_locally(view, uncaptured, facts, evidence),
+        uncaptured=traceless,
+        rejected_locally=_rejected_locally(view, traceless, facts, evidence),
         dropped_locally=_dropped_locally(view, facts, evidence),
         ignored=tuple(dict.fromkeys((*attempts.ignored, *ignored))),
         unresolved=_unresolved(view, facts, evidence),
@@ -88,7 +89,7 @@ def _conclusive_probes(view: HostView, attempts: Attempts) -> tuple[tuple[Server
     own_doing |= {"refused", "rejected"} if attempts.rejected_locally else set()
     # A rule that resets a peer's packets also resets its responses to a probe.
     silent = (name for name, probe in view.probes if probe.outcome == "timeout" and name in attempts.failing)
-    untested = *attempts.unsent, *attempts.unresolved, *attempts.uncaptured, *(silent if attempts.is_resetting else ())
+    untested = *attempts.unsent, *attempts.unresolved, *(silent if attempts.is_resetting else ())
     return tuple(
         (name, probe) for name, probe in view.probes if probe.outcome not in own_doing and name not in untested
     )
@@ -122,21 +123,21 @@ def _statement_waits(
 
 def _uncaptured(
     view: HostView, facts: ClusterFacts, evidence: Evidence, observations: Observations
-) -> Iterator[ServerName]:
-    """Yield the remote peers with a denied probe whose SYN the capture lacks, although it was running."""
+) -> Iterator[tuple[ServerName, bool]]:
+    """Yield the remote peers whose denied probes have no SYN in the capture, and whether drops may explain that."""
     if view.server is None or view.is_stopped or not evidence.sees_tcp:
         return
     end_ns, members = evidence.end.time_ns, dict(facts.listed)
     recent = [probe for found in (*view.earlier, view.facts) for probe in found.probes or ()]
     covered = range(view.first.time_ns, end_ns - SECOND_NS)  # the newest packets may still be in the ring
     for name, latest in view.probes:
-        times = (probe.denied_ns for probe in recent if probe.address == latest.address and probe.denied_ns)
-        denied_ns = max((time_ns for time_ns in times if time_ns in covered), default=None)
-        if latest.denied_ns and denied_ns and _is_remote(name, view.server, evidence):
-            hosts, since_ns = {*map(canonical, members[name].hosts)}, denied_ns - IN_FLIGHT_NS
+        denied = (probe.denied_ns for probe in recent if probe.address == latest.address and probe.denied_ns)
+        times = [time_ns for time_ns in denied if time_ns in covered]
+        if latest.denied_ns and times and _is_remote(name, view.server, evidence):
+            hosts = {*map(canonical, members[name].hosts)}
             last = observations.probes.last_until(hosts, port_number(latest.address), end_ns)
-            if (last is None or last.time_ns < since_ns) and not evidence.drops.first_from(since_ns):
-                yield name
+            if last is None or last.time_ns < times[0] - IN_FLIGHT_NS:
+                yield name, all(evidence.drops.within(time_ns, time_ns + SECOND_NS) for time_ns in times)
 
 
 def _is_remote(name: ServerName, own: ServerName, evidence: Evidence) -> bool:
@@ -161,7 +162,8 @@ def _rejected_locally(
         if not _refuses_another_source(name, view.server, evidence)
     )
     # The refusal of a peer without any captured packet may have arrived on another interface.
-    is_rejected = any(name in names and probe.outcome == "rejected" for name, probe in view.probes)
+    rejected = {probe.address for probe in view.facts.probes or () if probe.outcome == "rejected"}
+    is_rejected = any(name in names and member.address in rejected for name, member in facts.listed)
     is_captured = any(facts.last_seen(name) or evidence.packets(name).first_from(0) for name in names)
     return names if is_rejected or is_captured else ()
 
