@@ -58,6 +58,7 @@ _ALWAYS = {
         "frozen-sole-voter",
         "leader-path-blocked",
         "leaders-crash",
+        "lossy-leader.probed",
         "mid-transfer.follower",
         "outbound-icmp",
         "peer-firewall-resets",
@@ -101,7 +102,6 @@ _ALWAYS = {
 """By law: parts of the names of the captures that are in every sample, because each tests a rule of its own."""
 _EXCEPTIONS = {
     "prefix": {
-        "the observer's own fault shows only later": ("lossy-leader.probed",),
         "a state of the host is not kept once it is over": ("locked-without-leader",),
     },
     "drops": {"without its SYN, a probe counts as evidence of the same fault": ("drops-long-packets",)},

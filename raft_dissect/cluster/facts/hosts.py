@@ -120,6 +120,8 @@ class HostView(NamedTuple):
     """The members for which the host has no free ephemeral port. They were not probed."""
     slow_peers: tuple[tuple[ServerName, float], ...] = ()
     """The peers to which the host's kernel measures a high round-trip time, and that time in seconds."""
+    lossy_peers: tuple[ServerName, ...] = ()
+    """The peers to which the host's kernel has retransmitted a large share of its open connections' segments."""
     shadowed: tuple[ServerName, ...] = ()
     """The peers whose addresses this host has too, so that its packets for them never leave it."""
     same_address: tuple[ServerName, ...] = ()

@@ -10,13 +10,17 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from raft_dissect.cluster.facts import ServerName
+    from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import Loss
+    from raft_dissect.values.host import PeerHistory
 
 LOSSY_SECONDS = 3
 """Losses in so many different seconds are more than one burst."""
 _STALLING_RATE = 0.25
 """At this rate, TCP's backoff stalls some connections for seconds."""
+_MAX_RETRIES = 15
+"""Linux retransmits this often on a blocked link, and then gives up."""
 
 
 def loss_rate(losses: Sequence[Loss], least_seconds: int) -> float | None:
@@ -30,11 +34,20 @@ def loss_rate(losses: Sequence[Loss], least_seconds: int) -> float | None:
     return rate if len(seconds) >= least_seconds and rate >= thresholds.MIN_LOSS_RATE else None
 
 
-def may_be_own_loss(name: ServerName, peer: ServerName, first_ns: int, last_ns: int, evidence: Evidence) -> bool:
+def has_heavy_loss(history: PeerHistory) -> bool:
+    """Whether a kernel's totals show random loss that stalls connections. Its count of segments may have wrapped."""
+    return max(_MAX_RETRIES, _STALLING_RATE * history.segments) < history.retransmissions < history.segments
+
+
+def may_be_own_loss(
+    name: ServerName, peer: ServerName, period_ns: tuple[int, int], evidence: Evidence, hosts: Sequence[HostView]
+) -> bool:
     """Whether a server's own link may have stalled its connections with a peer in a period.
 
-    That takes heavy loss in or just before the period on two of its other links, or on the only one.
+    That takes heavy loss on two of its other links, or on the only one: in or just before the period, or according to
+    its inspected host. A capture needs seconds to measure what the kernel already knows.
     """
+    first_ns, last_ns = period_ns
     period = range(first_ns - thresholds.STABLE_NS, last_ns + 1)
     by_peer: dict[ServerName, list[Loss]] = {}
     for client, listener, route in evidence.contacts:
@@ -42,5 +55,6 @@ def may_be_own_loss(name: ServerName, peer: ServerName, first_ns: int, last_ns: 
             losses = by_peer.setdefault(listener if client == name else client, [])
             losses += (loss for loss in route.losses if loss.place.time_ns in period)
     least_seconds = LOSSY_SECONDS - bool(evidence.drops.within(period.start, last_ns))  # a drop may hide one
-    lossy = sum((loss_rate(losses, least_seconds) or 0) >= _STALLING_RATE for losses in by_peer.values())
-    return lossy > 1 or lossy == len(by_peer) == 1
+    lossy = {other for other, losses in by_peer.items() if (loss_rate(losses, least_seconds) or 0) >= _STALLING_RATE}
+    lossy.update(other for view in hosts if view.server == name for other in view.lossy_peers if other != peer)
+    return len(lossy) > 1 or (bool(lossy) and lossy.issuperset(by_peer))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts.hosts import HostView, MissingRoutes
-from raft_dissect.cluster.network.loss_rates import may_be_own_loss
+from raft_dissect.cluster.network.loss_rates import has_heavy_loss, may_be_own_loss
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.host_connections import with_connections
 from raft_dissect.cluster.state.hosts import is_sending
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import Observations
     from raft_dissect.values import Member, Place
-    from raft_dissect.values.host import HostFacts, Inspection
+    from raft_dissect.values.host import HostFacts, Inspection, PeerHistory
 
 
 def host_views(facts: ClusterFacts, evidence: Evidence, inspected: Inspected) -> tuple[HostView, ...]:
@@ -87,21 +87,23 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
     earlier = tuple(found for found, place in inspection.earlier if end_ns - place.time_ns < RECENT_NS)
     view = HostView(own, facts, inspection.first, inspection.place, probes, reopened=reopened, earlier=earlier)
     later = (event for server, event in evidence.lifecycle if server == own and event.place > inspection.place)
+    histories = _histories(facts, names)
+    round_trips = ((name, history.round_trip_ms / 1000) for name, history in histories.items())
     return view._replace(
         has_exited=any(event.kind == "exited" for event in later),
         young_seconds=young_seconds,
         past_pause=inspection.pause,
         back_online=tuple((names[address], since) for address, since in inspection.back_online if address in names),
         missing_routes=MissingRoutes(peers, faulty.lacks_carrier, ended),
-        slow_peers=_slow_peers(facts, names),
+        slow_peers=tuple((name, seconds) for name, seconds in round_trips if seconds >= QUEUED_SECONDS),
+        lossy_peers=tuple(name for name, history in histories.items() if has_heavy_loss(history)),
         shadowed=tuple(names[address] for address in facts.shadowed if address in names),
     )
 
 
-def _slow_peers(facts: HostFacts, names: Mapping[str, ServerName]) -> tuple[tuple[ServerName, float], ...]:
+def _histories(facts: HostFacts, names: Mapping[str, ServerName]) -> dict[ServerName, PeerHistory]:
     histories = () if facts.process is None else facts.process.histories
-    slow = (history for history in histories if history.round_trip_ms / 1000 >= QUEUED_SECONDS)
-    return tuple((names[history.address], history.round_trip_ms / 1000) for history in slow if history.address in names)
+    return {names[history.address]: history for history in histories if history.address in names}
 
 
 def _attributed(view: HostView, facts: ClusterFacts, evidence: Evidence, observations: Observations) -> HostView:
@@ -139,7 +141,7 @@ def _may_be_loss(facts: ClusterFacts, view: HostView, peer: ServerName, evidence
     leader, probed_ns = facts.current_leader and facts.current_leader.leader, view.place.time_ns
     if leader is None or leader != view.server or is_sending(facts, peer):
         return is_sending(facts, peer)
-    return may_be_own_loss(leader, peer, probed_ns, probed_ns, evidence)
+    return may_be_own_loss(leader, peer, (probed_ns, probed_ns), evidence, [view])
 
 
 def _same_address(listed: Sequence[ListedServer]) -> tuple[ServerName, ...]:

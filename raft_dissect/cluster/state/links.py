@@ -285,12 +285,16 @@ def _blocked_links(
                 is_reset=first.is_reset,
                 is_by_receiver=first.by in evidence.hosts(outage.receiver),
             )
-        elif outage.receiver not in stuck and _is_blocked(outage, found, losses, evidence):
+        elif (
+            outage.receiver not in stuck
+            and _is_blocked(outage, found, evidence)
+            and not _is_random_loss(outage, losses, facts, evidence)
+        ):
             yield _fault(outage, _kind(outage, evidence), evidence)
 
 
-def _is_blocked(outage: Outage, others: Sequence[Outage], losses: Sequence[LinkFault], evidence: Evidence) -> bool:
-    """Whether so much was lost that neither random loss nor a wait for the receiver's window explains it."""
+def _is_blocked(outage: Outage, others: Sequence[Outage], evidence: Evidence) -> bool:
+    """Whether so much was lost that neither a few unlucky segments nor a wait for the receiver's window explain it."""
     until, connects = outage.ended or evidence.end, outage.of_kind("unanswered")
     is_given_up = connects == outage.failures and not _is_mutual(outage, others)
     if (outage.ended or is_given_up) and not (_failed_repeatedly(outage, evidence) or _is_awaited(outage, evidence)):
@@ -298,20 +302,19 @@ def _is_blocked(outage: Outage, others: Sequence[Outage], losses: Sequence[LinkF
     is_abandoned = outage.ended and not connects and not any(failure.ended for failure in outage.failures)
     if is_abandoned and evidence.drops.within(outage.first.time_ns, until.time_ns):
         return False  # a new connection ended it, and the capture may have dropped earlier ones that worked
-    return (
-        until.time_ns - outage.first.time_ns >= _least_ns(outage, others, evidence)
-        and not _is_random_loss(outage, until, losses)
-        and (_attempts(connects) >= thresholds.MIN_REFUSALS or not _raft_flows(outage, evidence))
+    return until.time_ns - outage.first.time_ns >= _least_ns(outage, others, evidence) and (
+        _attempts(connects) >= thresholds.MIN_REFUSALS or not _raft_flows(outage, evidence)
     )
 
 
-def _is_random_loss(outage: Outage, until: Place, losses: Sequence[LinkFault]) -> bool:
+def _is_random_loss(outage: Outage, losses: Sequence[LinkFault], facts: ClusterFacts, evidence: Evidence) -> bool:
     """Whether an outage is on a lossy link, or is short and at a server with several lossy links."""
-    ends = {outage.sender, outage.receiver}
+    ends, until = {outage.sender, outage.receiver}, outage.ended or evidence.end
     if is_lossy(losses, ends, outage.first, until):
         return True
     return until.time_ns - outage.first.time_ns < thresholds.LOSSY_STALL_NS and any(
         len({frozenset(loss[:2]) for loss in losses if is_lossy([loss], {end}, outage.first, until)}) > 1
+        or any(view.server == end and len(view.lossy_peers) > 1 for view in facts.hosts)
         for end in ends
     )
 

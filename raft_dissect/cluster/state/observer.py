@@ -188,7 +188,7 @@ class Observers:
 
     def __init__(self, outages: Sequence[Outage], facts: ClusterFacts, evidence: Evidence) -> None:
         self._rebound, self._elections, self._evidence = facts.rebindings, facts.elections, evidence
-        self._vantage = facts.vantage
+        self._vantage, self._hosts = facts.vantage, facts.hosts
         self._unreachable = {view.server for view in facts.hosts if is_unreachable(facts, view)}
         self._delayed = {view.server for view in facts.hosts if view.has_slow_link}
         """The inspected servers whose heartbeats may be so late that healthy followers request votes."""
@@ -347,7 +347,9 @@ class Observers:
         )
         # After an outage at the observer, new client connections work long before the peers' Raft connections do.
         needs_raft = "raft unanswered" in episode.attempts and not is_delivered
-        if needs_raft and (self._is_left_out(observer, episode) or may_be_own_loss(observer, name, *tested, evidence)):
+        if needs_raft and (
+            self._is_left_out(observer, episode) or may_be_own_loss(observer, name, tested, evidence, self._hosts)
+        ):
             return False
         if any(self._witnesses(observer, *found, episode, tested) for found in self._inbound(observer, needs_raft)):
             return True
