@@ -28,6 +28,8 @@ cdef class Transport:
     cdef unconfirmed(self, Direction direction)
     cdef data(self, Direction direction, Segment segment, position, place)
     cdef _retransmitted(self, Direction direction, Segment segment, position, place)
+    cdef _copied(self, Direction direction, Segment segment, place)
+    cdef _count(self, Direction direction, waits, size, place)
     cdef _report_lost_ack(self, Direction direction, place)
     cdef _out_of_order(self, Direction direction, Segment segment, position, place)
     cdef zero_window(self, Direction direction, Segment segment, place)

@@ -35,9 +35,13 @@ _STAMPS = 1 << 32
 
 
 class Unacknowledged:
-    """A segment that was retransmitted and has not been acknowledged yet."""
+    """A segment that was retransmitted and has not been acknowledged yet.
 
-    __slots__ = ("begin", "is_reported", "since", "stamp", "times")
+    A receiver also acknowledges each copy of old data at once. If it does not, the copy was lost. Data that a traced
+    receiver's firewall drops appears like this, because it has no plaintext and takes no sequence numbers.
+    """
+
+    __slots__ = ("begin", "copied_ns", "is_reported", "since", "stamp", "times")
 
     def __init__(self, begin: int, since: Place, stamp: int) -> None:
         self.begin = begin
@@ -48,6 +52,13 @@ class Unacknowledged:
         """TCP timestamp of its first retransmission."""
         self.times = 1
         self.is_reported = False
+        self.copied_ns = 0
+        """The time of the latest retransmission if it had only acknowledged data, and otherwise 0."""
+
+    def is_ended_by(self, acknowledgement: int, time_ns: int) -> bool:
+        """Whether an ACK covers the first missing byte, or responds to a copy of old data."""
+        is_prompt = self.copied_ns > 0 and time_ns - self.copied_ns < MIN_RTO_NS
+        return is_prompt or 0 < (acknowledgement - self.begin) % _STAMPS < _STAMPS // 2
 
 
 class ZeroWindow(NamedTuple):
@@ -128,7 +139,7 @@ class Transport:
             else:
                 direction.end_timing(place.time_ns)
         waits = direction.unacknowledged
-        if waits is not None and 0 < (acknowledgement - waits.begin) % _STAMPS < _STAMPS // 2:
+        if waits is not None and waits.is_ended_by(acknowledgement, place.time_ns):
             direction.unacknowledged = None
             if waits.times > 1 and not _was_spurious(waits, segment):
                 self._observer.lost(direction, waits.since)
@@ -184,12 +195,13 @@ class Transport:
         direction.segments_at_loss += bool(direction.segments_at_loss)  # the loss rate counts each segment once
         if position + size <= direction.reassembly.acknowledged:
             self._report_lost_ack(direction, place)
+            self._copied(direction, segment, place)
             return
         direction.activity.confirm_pause(place.time_ns)  # a later hole is data from before the capture, not a drop
         # If the sender missed an ACK, it repeats bytes that have arrived. Keep-alives acknowledge those again.
         begin = max(position, direction.reassembly.acknowledged)
         waits = direction.unacknowledged
-        if waits is None:
+        if waits is None or (waits.copied_ns and not waits.is_reported):
             # In a capture without ACKs the timed segment may have been acknowledged long ago.
             timed = UNKNOWN not in (direction.timed, direction.reassembly.acknowledged)
             since = Place(direction.timed_ns, direction.timed_frame, direction.timed_file) if timed else direction.last
@@ -197,7 +209,20 @@ class Transport:
             self._observer.stuck(direction, position, size, place)
         if position > waits.begin:
             return
-        waits.begin = begin
+        waits.begin, waits.copied_ns = begin, 0
+        self._count(direction, waits, size, place)
+
+    def _copied(self, direction: Direction, segment: Segment, place: Place) -> None:
+        """Record a retransmission of acknowledged data, which counts if the previous one got no response."""
+        waits = direction.unacknowledged
+        if waits is None:
+            waits = direction.unacknowledged = Unacknowledged(direction.reassembly.acknowledged, place, segment.stamp)
+            waits.copied_ns = place.time_ns
+        elif waits.copied_ns and place.time_ns - waits.copied_ns >= MIN_RTO_NS:
+            waits.copied_ns = place.time_ns
+            self._count(direction, waits, segment.length, place)
+
+    def _count(self, direction: Direction, waits: Unacknowledged, size: int, place: Place) -> None:
         waits.times += 1
         if place.time_ns - waits.since.time_ns >= _UNANSWERED_NS:
             waits.is_reported = True

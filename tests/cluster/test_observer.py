@@ -147,10 +147,10 @@ def test_a_leader_that_keeps_its_other_follower_is_not_unresponsive(name):
     assert alarms(name) == {"peers_down"}
 
 
-def test_a_follower_whose_vote_requests_only_its_leader_ignores_has_a_finding():
-    """Large packets from leader 10.77.0.2 do not reach 10.77.0.1, but the leader keeps serving that host's clients."""
+def test_a_traced_follower_names_the_large_packets_that_its_process_never_reads():
+    """10.77.0.1 drops large packets from leader 10.77.0.2, which keeps serving that host's clients."""
     output = diagnosed(15121, "at1.process+wire.whole")
-    assert [(finding["kind"], finding["ended"]) for finding in output.alarms] == [("peers_down", None)]
+    assert [(finding["kind"], finding["ended"]) for finding in output.alarms] == [("large_packets_lost", None)]
     assert "server_missing" not in [event["event"] for event in output.events]
 
 

@@ -478,6 +478,21 @@ def test_retransmitting_acknowledged_data_shows_lost_acks() -> None:
     assert frames_of(result, "unheard") == [14]
 
 
+def test_copies_of_acknowledged_data_that_get_no_response_are_lost() -> None:
+    """A receiver acknowledges every copy at once (RFC 9293, section 3.10.7.4). The ACK at 2 s is a keep-alive."""
+    connection = Connection()
+    segment = connection.data(300, DATA[300:400])
+    timed = [(0, frame) for frame in (*opened(connection), numbered(segment, 12), connection.ack(400))]
+    timed += [(ms, numbered(segment, 13 + times)) for times, ms in enumerate((210, 610, 1410))]
+    timed += [(2000, connection.ack(400)), (3010, numbered(segment, 16)), (3011, connection.ack(400))]
+    result = captures.run(sent_at(*timed))
+    assert [event.last.time_ns - START for event in events_of_kind(result, "unacknowledged")] == [
+        1410 * MILLISECOND,
+        3010 * MILLISECOND,
+    ]
+    assert [event.last.time_ns for event in events_of_kind(result, "acknowledged")] == [START + 3011 * MILLISECOND]
+
+
 def test_a_keep_alive_that_repeats_a_missed_ack_does_not_end_the_outage() -> None:
     """The sender's firewall dropped the ACK for 350, so it retransmits from 300."""
     connection = Connection()
