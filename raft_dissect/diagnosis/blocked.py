@@ -199,7 +199,7 @@ def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
         servers=(receiver, *senders),
         evidence=dict.fromkeys(place for fault in faults for place in (fault.place, fault.last)),
         ended=ended,
-    )
+    )._replace(may_continue=ended is not None and any(fault.may_continue for fault in faults))
 
 
 def _open_the_port(faults: Sequence[LinkFault]) -> Advice:

@@ -121,6 +121,8 @@ class LinkFault(NamedTuple):
     """Whether the firewall rejected the attempts with TCP resets."""
     is_by_receiver: bool = False
     """Whether `by` is the receiver's own host."""
+    may_continue: bool = False
+    """Whether `ended` is only the last attempt, because the capture would not show a recovery."""
 
     @property
     def proves_firewall(self) -> bool:

@@ -13,6 +13,7 @@ from raft_dissect.cluster.facts import LinkFault
 from raft_dissect.cluster.state.forgotten import with_forgotten
 from raft_dissect.cluster.state.hosts import lacks_address
 from raft_dissect.cluster.state.losses import is_lossy, lossy_links
+from raft_dissect.cluster.state.overheard import until_overheard
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -76,7 +77,8 @@ def link_faults(facts: ClusterFacts, failed: Sequence[Outage], evidence: Evidenc
     """Return the faults of links in chronological order. A link needs a route, and two addresses that are certain."""
     failed = [outage for outage in failed if not any(_is_unrouted(outage, facts, view) for view in facts.hosts)]
     losses = lossy_links(facts, evidence)
-    found = (*losses, *_blocked_links(facts, failed, losses, evidence))
+    blocked = (until_overheard(fault, facts, evidence) for fault in _blocked_links(facts, failed, losses, evidence))
+    found = (*losses, *blocked)
     found = tuple(fault._replace(is_selective=True) if _passes_probes(fault, facts) else fault for fault in found)
     faults = [fault for fault in found if not any(_is_misaddressed(fault, doubt) for doubt in facts.rebindings)]
     return tuple(sorted(with_forgotten(faults, facts.unreached, evidence), key=lambda fault: fault.place))

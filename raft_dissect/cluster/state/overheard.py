@@ -12,13 +12,22 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.thresholds import RETRY_NS
 
 if TYPE_CHECKING:
-    from raft_dissect.cluster.facts import ClusterFacts, Unreached
+    from raft_dissect.cluster.facts import ClusterFacts, LinkFault, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
 
 
 def without_overheard(facts: ClusterFacts, evidence: Evidence) -> tuple[Unreached, ...]:
     """Return the failures without the other hosts' neighbour requests that say nothing about their target."""
     return tuple(lost for lost in facts.unreached if not _is_inconclusive(lost, facts, evidence))
+
+
+def until_overheard(fault: LinkFault, facts: ClusterFacts, evidence: Evidence) -> LinkFault:
+    """End a fault between two other hosts with its last neighbour request, once the requests have stopped."""
+    is_elsewhere = fault.is_unsent and facts.vantage not in (None, fault.sender, fault.receiver)
+    has_stopped = evidence.end.time_ns - fault.last.time_ns >= RETRY_NS
+    if fault.ended or not (is_elsewhere and has_stopped) or evidence.drops.first_from(fault.last.time_ns):
+        return fault
+    return fault._replace(ended=fault.last, may_continue=True)
 
 
 def _is_inconclusive(lost: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
