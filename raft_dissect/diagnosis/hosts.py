@@ -348,6 +348,17 @@ def _connections(facts: ClusterFacts, view: HostView, name: ServerName, own: Mem
         yield _blocked(view, name)
     elif is_uncontacted(facts, view) and not (view.attempts.untrusted_peers or any(certificate_faults(facts, view))):
         yield _uncontacted(view, name, own)
+    else:
+        yield from _formerly_blocked(facts, view, name)
+
+
+def _formerly_blocked(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[Finding]:
+    """Yield the packets that a host ignored earlier in the capture, unless their link has a finding of its own."""
+    named = {fault.sender for fault in facts.link_faults if fault.receiver == name}
+    if ends := {peer: ended for peer, ended in view.attempts.recovered if peer not in named}:
+        text = Description(f"left packets from {servers([*ends])} unanswered for seconds", "they reached its host")
+        advice = Advice("check the firewall of its host, and its routes")
+        yield _finding("inbound_failed", name, text, advice)._replace(ended=max(ends.values()))
 
 
 def _blocked(view: HostView, name: ServerName) -> Finding:

@@ -18,6 +18,8 @@ class NeighbourRequests:
         self._pending_ns: dict[tuple[str, str], tuple[int, int]] = {}
         """The first and the last request since the last reply."""
         self._replied_ns: dict[tuple[str, str], int] = {}
+        self._late_ns: dict[tuple[str, str], int] = {}
+        """The last reply that came only after a request was repeated."""
         self._ignored_ns: dict[tuple[str, str], tuple[int, int]] = {}
         """The first and the last reply of the latest series in which each was followed by another request."""
 
@@ -33,6 +35,8 @@ class NeighbourRequests:
 
     def note_reply(self, requester: str, target: str, time_ns: int) -> None:
         """Record a reply from `target` to `requester`."""
+        if self.is_unanswered(requester, target, 0):
+            put(self._late_ns, (requester, target), time_ns, _MAX_PAIRS)
         self._pending_ns.pop((requester, target), None)
         put(self._replied_ns, (requester, target), time_ns, _MAX_PAIRS)
 
@@ -40,6 +44,10 @@ class NeighbourRequests:
         """Whether a host has repeated a request since `since_ns`, to which no reply was captured."""
         first_ns, last_ns = self._pending_ns.get((requester, target), (0, 0))
         return last_ns >= since_ns and last_ns - first_ns >= _REPEATED_NS.start
+
+    def was_unanswered(self, requester: str, target: str, since_ns: int) -> bool:
+        """Whether a host has had to repeat a request since `since_ns`, even if a reply came in the end."""
+        return self.is_unanswered(requester, target, since_ns) or self._late_ns.get((requester, target), -1) >= since_ns
 
     def ignored_by(self, requester: str, since_ns: int, until_ns: int) -> list[str]:
         """Return the addresses that a host kept requesting during a period, although they replied."""

@@ -170,7 +170,9 @@ def test_probes_that_failed_without_a_carrier_do_not_implicate_the_peers_once_it
 
 def test_a_member_without_a_leader_is_not_told_that_no_action_is_needed():
     """The former leader loses 30 % of its packets, and one voter drops all. Statements find the database locked."""
-    assert line("locked-without-leader").startswith("unknown: a connection from server node1.lab.test to server node2")
+    found = line("locked-without-leader")
+    assert "no action" not in found
+    assert found.startswith("unknown: server node1.lab.test left packets from server node3.lab.test unanswered")
 
 
 def test_a_routing_rule_that_prohibits_connections_does_not_implicate_the_leaders_firewall():
@@ -271,3 +273,23 @@ def test_a_refusal_without_any_packet_leaves_both_hosts_as_suspects():
     """10.77.0.2 resets its own connections to the other follower, with which it exchanges no traffic."""
     found = line("resets-one-follower.probed")
     assert found.endswith("check the outbound rules of its own firewall, then run `health` on server 10.77.0.3\n")
+
+
+def test_a_follower_whose_firewall_briefly_drops_the_heartbeats_does_not_report_a_lost_leader():
+    """10.77.0.2 drops the packets to its port for 6 s during the check. 10.77.0.1 leads throughout."""
+    found = line("brief-own-firewall")
+    assert "check for a firewall at server 10.77.0.2" in found
+    assert "no leader" not in found
+
+
+def test_packets_that_a_host_ignored_stay_reported_after_its_firewall_is_repaired():
+    """The same fault at LXD's node2, in an idle cluster."""
+    assert line("brief-own-firewall.idle").startswith("unknown: server node2 left packets from server node1 unanswered")
+
+
+def test_a_bystander_does_not_keep_reporting_neighbour_requests_that_have_stopped():
+    """10.77.0.3 ignores ARP for 6 s, until 12 s before the end. Only the broadcasts of 10.77.0.1 reach this member."""
+    report = analyze(TEST_DATA / "services/brief-arp-fault.bystander.pcapng.xz")
+    (finding,) = (finding for finding in report.findings if finding.severity != "note")
+    assert (finding.ended is not None, finding.may_continue) == (True, True)
+    assert conditions(report)[0].state == "unknown"

@@ -53,11 +53,13 @@ _ALWAYS = {
         "37762-",
         "back-after-probe",
         "blocking-switch.follower",
+        "brief-own-firewall.pcap",
         "drops-long-packets",
         "excluded-by-icmp.probed",
         "frozen-sole-voter",
         "leader-path-blocked",
         "leaders-crash",
+        "locked-without-leader",
         "lossy-leader.probed",
         "mid-transfer.follower",
         "outbound-icmp",
@@ -101,9 +103,6 @@ _ALWAYS = {
 }
 """By law: parts of the names of the captures that are in every sample, because each tests a rule of its own."""
 _EXCEPTIONS = {
-    "prefix": {
-        "a state of the host is not kept once it is over": ("locked-without-leader",),
-    },
     "drops": {"without its SYN, a probe counts as evidence of the same fault": ("drops-long-packets",)},
     "IPv6": {"only IPv4 tells these retransmissions from capture duplicates": ("blocking-switch.follower",)},
 }

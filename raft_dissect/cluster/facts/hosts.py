@@ -35,6 +35,8 @@ class Attempts(NamedTuple):
 
     failing: tuple[ServerName, ...] = ()
     """The peers whose packets to the server's address arrive at its host, but are dropped or rejected."""
+    recovered: tuple[tuple[ServerName, Place], ...] = ()
+    """The peers whose packets its host ignored in that way for seconds, and when it answered them again."""
     other_host: str | None = None
     """A host that belongs to no member, and to which a peer fails to connect."""
     is_turned_away: bool = False

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from itertools import product
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts.hosts import Attempts, HostView
 from raft_dissect.cluster.state.exclusion import without_excluded_probes
 from raft_dissect.cluster.state.observer import would_show
 from raft_dissect.cluster.state.writes import is_recent, least_round_trip
-from raft_dissect.cluster.thresholds import IN_FLIGHT_NS, MIN_REFUSALS, RECENT_NS
+from raft_dissect.cluster.thresholds import BLOCKED_NS, IN_FLIGHT_NS, MIN_REFUSALS, RECENT_NS
 from raft_dissect.observed.client_activity import LONG_NS
 from raft_dissect.observed.saturation import MIN_TRANSFER_BYTES
 from raft_dissect.observed.slow_writes import SLOW_NS
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import Observations
+    from raft_dissect.values import Place
 
 _ATTEMPTS = ("unanswered", "unacknowledged", "rejected", "refused", "unresolved")
 _SHORT_NS = 3 * SECOND_NS
@@ -48,6 +50,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
         ignored=tuple(dict.fromkeys((*attempts.ignored, *ignored))),
         unresolved=_unresolved(view, facts, evidence),
         undelivered=_undelivered(view, facts, evidence),
+        recovered=() if attempts.other_mac else tuple(_recovered(view, facts, evidence, observations)),
     )
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
     waits = {name: wait_ns for name, wait_ns in _client_waits(evidence, inspected) if name != view.server}
@@ -202,6 +205,24 @@ def _undelivered(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tup
     if own is None:
         return ()
     return tuple(name for name, _ in facts.listed if evidence.at_port(own, "lost_request", name).first_from(since_ns))
+
+
+def _recovered(
+    view: HostView, facts: ClusterFacts, evidence: Evidence, observations: Observations
+) -> Iterator[tuple[ServerName, Place]]:
+    """Yield the peers whose retransmissions arrived and were ignored for seconds, and when that ended.
+
+    The kernel acknowledges data whatever the process does, provided that it has a route and the peer's MAC address.
+    SYNs do not count, because a full listen queue drops them.
+    """
+    peers = {name for name, _ in facts.listed} - {view.server, *view.missing_routes.peers}
+    for lost in (lost for lost in facts.unreached if lost.receiver == view.server and lost.sender in peers):
+        first_ns, last_ns = lost.place.time_ns, lost.last.time_ns
+        if lost.kind == "unacknowledged" and lost.ended and last_ns - first_ns >= BLOCKED_NS:
+            pairs = product(evidence.hosts(lost.receiver), evidence.hosts(lost.sender))
+            is_unresolved = any(observations.neighbours.was_unanswered(*pair, first_ns) for pair in pairs)
+            if lost.times >= MIN_REFUSALS and not (is_unresolved or evidence.drops.within(first_ns, last_ns)):
+                yield lost.sender, lost.ended
 
 
 def _was_reached(name: ServerName, own: ServerName, evidence: Evidence) -> bool:

@@ -273,10 +273,14 @@ def _observers(facts: ClusterFacts) -> set[ServerName]:
 
 
 def _is_stall(facts: ClusterFacts, gap: Leaderless) -> bool:
-    """Whether packet loss may merely have delayed the heartbeats of a server that remained the leader."""
+    """Whether a lossy or blocked link may merely have delayed the heartbeats of a server that remained the leader."""
     leader = facts.leader_at(gap.first) if gap.ended_by == "returned" else None
+    if leader is None:
+        return False
     losses = (fault for fault in facts.link_faults if fault.kind == "loss")
-    return leader is not None and is_lossy(losses, {leader.leader}, gap.first, gap.last)
+    inbound = (lost for lost in facts.unreached if lost[:3] == (leader.leader, facts.vantage, "unacknowledged"))
+    is_blocked = any(lost.place <= gap.last and lost.last >= gap.first for lost in inbound)
+    return is_blocked or is_lossy(losses, {leader.leader}, gap.first, gap.last)
 
 
 def _no_connected_quorum(facts: ClusterFacts, members: Quorum, gap: Leaderless, evidence: Evidence | None) -> bool:
