@@ -28,6 +28,7 @@ FREE_SPACE = "free some space, but delete nothing in the data directory"
 CHECK_PAUSE = "check what stops or freezes it"
 _RUN_DISK = Advice("run `sudo raft-dissect disk` before you change anything")
 _CHECK_LINK = "check `ip link` on its host, its cable and its switch port"
+_CHECK_OUTBOUND = Advice("check the outbound rules of its own firewall, `ip rule` and `tc qdisc`")
 _AIO_FAULTS = {
     "unsupported": ("its kernel has no asynchronous I/O", "check whether it needs a kernel with CONFIG_AIO"),
     "exhausted": ("its host has reached the limit for asynchronous I/O", "raise `fs.aio-max-nr` with `sysctl`"),
@@ -120,10 +121,14 @@ def _network(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
     elif view.facts.is_loopback_down:
         text = Description("cannot be reached from its own host", "the loopback interface is down")
         yield _finding("no_route", name, text, Advice("run `ip link set lo up`"))
+    yield from _outbound(view, name)
+
+
+def _outbound(view: HostView, name: ServerName) -> Iterator[Finding]:
+    """Yield the reasons why a host with a route keeps its server from connecting."""
     if peers := view.attempts.unsent:
         text = Description(f"cannot connect to {servers(peers)}", "the packets do not leave its host")
-        advice = Advice("check the outbound rules of its own firewall, `ip rule` and `tc qdisc`")
-        yield _finding("outbound_rejected", name, text, advice)
+        yield _finding("outbound_rejected", name, text, _CHECK_OUTBOUND)
     elif peers := view.attempts.ignored:
         text = Description(f"cannot connect to {servers(peers)}", "its host receives the responses, and drops them")
         advice = Advice("check that its own firewall admits the responses to its connections")
@@ -136,6 +141,9 @@ def _network(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
             "check that its own firewall admits ICMPv6 and ARP, and that its address is not on a bridge port"
         )
         yield _finding("outbound_rejected", name, text, advice)
+    elif peers := view.attempts.rejected_locally:
+        text = Description(f"could not connect to {servers(peers)}", "the packets did not leave its host")
+        yield _finding("outbound_rejected", name, text, _CHECK_OUTBOUND)._replace(ended=view.attempts.rejected_until)
     if view.without_port:
         peers = tuple(peer for peer in view.without_port if peer != name)
         text = Description(f"has no free ephemeral port to connect to {servers(peers) if peers else 'itself'}")
@@ -146,7 +154,12 @@ def _network(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
 def _no_route(facts: ClusterFacts, view: HostView, name: ServerName) -> Finding:
     """Describe missing routes. If they concern no voter, they affect only those members, unless the host is offline."""
     fault, action = "no route to", "check `ip route` and `ip link` on its host"
-    peers, lacks_carrier, ended = view.missing_routes
+    peers, lacks_carrier, ended, lacked_address = view.missing_routes
+    if lacked_address:
+        advice = Advice("check DHCP and the log of its network configuration")
+        return _finding("address_missing", name, Description("lost its address for a while"), advice)._replace(
+            ended=ended
+        )
     if lacks_carrier:
         fault, action = "no carrier on its link to", _CHECK_LINK
     is_offline = lacks_carrier and len(peers) >= len(facts.listed) - 1

@@ -125,7 +125,12 @@ def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
         is_covered = not finding.ended and (kind.subject == "latency" or not named.isdisjoint(finding.servers))
         is_said = is_ongoing(finding) or kind.of_capture or is_covered
         is_notable = finding.severity != "note" or (kind.subject == "writes" and facts.write_doubt is None)
-        is_notable = is_notable or finding.kind in ("server_restarted", "connections_lost")
+        is_notable = is_notable or finding.kind in (
+            "server_restarted",
+            "connections_lost",
+            "server_unresponsive",
+            "silent_follower",
+        )
         if facts.hosts and is_notable and not is_said:
             found.setdefault(finding.kind, Step(finding.summary, finding.action))
     hints = (hint for view in facts.hosts for hint in host_hints(facts, view, named | facts.still_missing))

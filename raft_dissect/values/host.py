@@ -303,7 +303,7 @@ class Inspection(NamedTuple):
     """The first inspection of this host, which marks the start of the capture there."""
     place: Place
     restored: tuple[HostFacts, Place] | None = None
-    """If routes were missing earlier: the last facts that showed it, and when the routes were back."""
+    """If routes or the own address were missing earlier: the last facts that showed it, and when they were back."""
     reopened: tuple[tuple[str, Place], ...] = ()
     """The addresses that refused an earlier probe, and when they first responded after their last refusal."""
     earlier: tuple[tuple[HostFacts, Place], ...] = ()
@@ -317,7 +317,10 @@ class Inspection(NamedTuple):
 
     def followed_by(self, facts: HostFacts, place: Place) -> Inspection:
         """Return the next inspection of the same host."""
-        restored = (self.facts, place) if self.facts.unrouted and not facts.unrouted else self.restored
+        is_readdressed = self.facts.has_address is False and facts.has_address
+        restored = (
+            (self.facts, place) if is_readdressed or (self.facts.unrouted and not facts.unrouted) else self.restored
+        )
         refused = self.refusing | {probe.address for probe in self.facts.probes or () if probe.outcome == "refused"}
         back = {p.address: place for p in facts.probes or () if p.outcome == "responded" and p.address in refused}
         reopened = tuple((dict(self.reopened) | back).items())

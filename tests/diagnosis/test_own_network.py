@@ -293,3 +293,23 @@ def test_a_bystander_does_not_keep_reporting_neighbour_requests_that_have_stoppe
     (finding,) = (finding for finding in report.findings if finding.severity != "note")
     assert (finding.ended is not None, finding.may_continue) == (True, True)
     assert conditions(report)[0].state == "unknown"
+
+
+def test_an_address_that_was_missing_during_the_check_is_not_taken_for_a_network_fault():
+    """The address of 10.77.0.1, the leader, is removed for 7 s."""
+    found = line("brief-address-loss")
+    assert found.startswith("unknown: server 10.77.0.1 lost its address for a while: check DHCP")
+    assert "firewall" not in found
+
+
+def test_an_outbound_rule_that_was_removed_no_longer_degrades_the_cluster():
+    """10.77.0.1 rejects its own connections for 7 s, until 13 s before the end."""
+    found = line("brief-outbound-rule")
+    assert found.startswith("unknown: server 10.77.0.1 could not connect to servers 10.77.0.3 and 10.77.0.2: check the")
+
+
+def test_a_healthy_leader_mentions_a_follower_that_was_away_during_the_check():
+    """The firewall of 10.77.0.1 resets the connections to its port for 7 s."""
+    found = line("brief-resets.leader")
+    assert found.startswith("healthy: ")
+    assert "server 10.77.0.1 was cut off" in found

@@ -49,6 +49,8 @@ class Attempts(NamedTuple):
     """The members whose handshakes with the server fail in that way, in either direction."""
     rejected_locally: tuple[ServerName, ...] = ()
     """The peers to which the server's connections are refused, although no packet of them leaves its host."""
+    rejected_until: Place | None = None
+    """When those rejections ended, after which a connection to one of these peers succeeded."""
     dropped_locally: tuple[ServerName, ...] = ()
     """The peers for which the server's own host drops its packets, although it has a route and an address."""
     ignored: tuple[ServerName, ...] = ()
@@ -70,12 +72,13 @@ class Attempts(NamedTuple):
     @property
     def unsent(self) -> tuple[ServerName, ...]:
         """The peers for which the server's packets do not leave its host."""
-        return tuple(dict.fromkeys((*self.rejected_locally, *self.dropped_locally)))
+        rejected = () if self.rejected_until else self.rejected_locally
+        return tuple(dict.fromkeys((*rejected, *self.dropped_locally)))
 
-    @property
-    def blocked_locally(self) -> frozenset[ServerName]:
-        """The peers that the server fails to reach because of its own host."""
-        return frozenset((*self.unsent, *self.ignored, *self.unresolved))
+    def is_blocked_locally(self, peer: ServerName, place: Place) -> bool:
+        """Whether an attempt to reach a peer failed because of the server's own host."""
+        was_rejected = peer in self.rejected_locally and place <= (self.rejected_until or place)
+        return was_rejected or peer in (*self.unsent, *self.ignored, *self.unresolved)
 
 
 class MissingRoutes(NamedTuple):
@@ -84,6 +87,8 @@ class MissingRoutes(NamedTuple):
     peers: tuple[ServerName, ...] = ()
     lacks_carrier: bool = False
     ended: Place | None = None
+    lacked_address: bool = False
+    """Whether the cause was that the host lacked its server's address, which is back."""
 
 
 class HostView(NamedTuple):

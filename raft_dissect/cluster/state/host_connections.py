@@ -43,9 +43,11 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     ignored = (name for name, is_ignored in answered.items() if is_ignored and name != view.server)
     attempts = _attempts(view, facts.listed, observations, inspected.unreached, end_ns)
     traceless = tuple(name for name, may_be_dropped in uncaptured.items() if not may_be_dropped)
+    rejected = _rejected_locally(view, traceless, facts, evidence)
     attempts = attempts._replace(
         uncaptured=traceless,
-        rejected_locally=_rejected_locally(view, traceless, facts, evidence),
+        rejected_locally=rejected,
+        rejected_until=None if traceless else _reconnected(view, rejected, facts, evidence),
         dropped_locally=_dropped_locally(view, facts, evidence),
         ignored=tuple(dict.fromkeys((*attempts.ignored, *ignored))),
         unresolved=_unresolved(view, facts, evidence),
@@ -89,7 +91,7 @@ def _answered_after_all(
 def _conclusive_probes(view: HostView, attempts: Attempts) -> tuple[tuple[ServerName, Probe], ...]:
     """Omit the failures that the host may have caused. What it does to its server's packets, it may do to probes."""
     own_doing = {"timeout"} if attempts.ignored or attempts.dropped_locally else set()
-    own_doing |= {"refused", "rejected"} if attempts.rejected_locally else set()
+    own_doing |= {"refused", "rejected"} if attempts.rejected_locally and not attempts.rejected_until else set()
     # A rule that resets a peer's packets also resets its responses to a probe.
     silent = (name for name, probe in view.probes if probe.outcome == "timeout" and name in attempts.failing)
     untested = *attempts.unsent, *attempts.unresolved, *(silent if attempts.is_resetting else ())
@@ -169,6 +171,15 @@ def _rejected_locally(
     is_rejected = any(name in names and member.address in rejected for name, member in facts.listed)
     is_captured = any(facts.last_seen(name) or evidence.packets(name).first_from(0) for name in names)
     return names if is_rejected or is_captured else ()
+
+
+def _reconnected(view: HostView, peers: Sequence[ServerName], facts: ClusterFacts, evidence: Evidence) -> Place | None:
+    """Return the first connection to one of some peers after all denials. A follower dials only its leader again."""
+    own = (lost for lost in facts.unreached if lost.sender == view.server and lost.receiver in peers)
+    if (last := max((lost.last for lost in own if lost.is_denied), default=None)) is None:
+        return None
+    accepted = (evidence.at_port(peer, "accepted", view.server).first_from(last.time_ns) for peer in peers)
+    return min(filter(None, accepted), default=None)
 
 
 def _dropped_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:

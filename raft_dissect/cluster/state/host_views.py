@@ -79,7 +79,8 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
     age_ns = STABLE_NS if facts.process is None else max(end_ns - facts.process.started_ns, 0)
     young_seconds = age_ns / SECOND_NS if age_ns < STABLE_NS else None
     faulty, ended = (facts, None) if facts.unrouted or not inspection.restored else inspection.restored
-    peers = tuple(name for address, name in names.items() if address in faulty.unrouted)
+    lacked_address = ended is not None and faulty.has_address is False
+    peers = tuple(name for at, name in names.items() if at in faulty.unrouted or (lacked_address and name != own))
     failing = inspection.refusing | {probe.address for probe in facts.probes or () if probe.outcome != "responded"}
     reopened = tuple(
         (names[at], since) for at, since in inspection.reopened if names.get(at, own) != own and at not in failing
@@ -94,7 +95,7 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
         young_seconds=young_seconds,
         past_pause=inspection.pause,
         back_online=tuple((names[address], since) for address, since in inspection.back_online if address in names),
-        missing_routes=MissingRoutes(peers, faulty.lacks_carrier, ended),
+        missing_routes=MissingRoutes(peers, faulty.lacks_carrier, ended, lacked_address),
         slow_peers=tuple((name, seconds) for name, seconds in round_trips if seconds >= QUEUED_SECONDS),
         lossy_peers=tuple(name for name, history in histories.items() if has_heavy_loss(history)),
         shadowed=tuple(names[address] for address in facts.shadowed if address in names),

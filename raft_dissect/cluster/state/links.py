@@ -97,7 +97,7 @@ def _is_unrouted(outage: Outage, facts: ClusterFacts, view: HostView) -> bool:
     ends = outage.sender, outage.receiver
     if view.server not in ends:
         return False
-    peers, _, restored = view.missing_routes
+    peers, restored = view.missing_routes.peers, view.missing_routes.ended
     if restored is not None and (outage.ended is not None or outage.last < restored):
         return outage.first < restored and any(end in peers for end in ends)
     return outage.ended is None and (any(end in view.unreachable for end in ends) or lacks_address(facts, view))

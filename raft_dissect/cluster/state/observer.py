@@ -105,8 +105,9 @@ def observable(first: Place, last: Place, evidence: Evidence, least_ns: int = 0)
 
 def observable_attempts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
     """Return the facts without the attempts that their own host blocked, or whose responses the capture may lack."""
-    if local := {name for view in facts.hosts for name in view.attempts.blocked_locally}:
-        facts = facts._replace(unreached=tuple(lost for lost in facts.unreached if lost.receiver not in local))
+    for view in facts.hosts:
+        sent = (lost for lost in facts.unreached if not view.attempts.is_blocked_locally(lost.receiver, lost.place))
+        facts = facts._replace(unreached=tuple(sent))
     facts = facts._replace(unreached=without_overheard(facts, evidence))
     if facts.silences and not facts.estimated:
         facts = facts._replace(silences=tuple(s for s in facts.silences if not _awaits_reassembly(s, facts, evidence)))
