@@ -187,8 +187,9 @@ def _unanswered_clients(facts: ClusterFacts, view: HostView) -> Iterator[Finding
 
 def _past_refusals(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     """Yield the outages that only probes have shown. At a follower, they are the only sign of a restart loop."""
+    is_excluded = any(fault.is_reset and fault.sender == view.server for fault in facts.link_faults)
     for name, back in view.reopened:
-        if not facts.absences_of(name, view.first, back):
+        if not (is_excluded or facts.absences_of(name, view.first, back)):
             text = Description(f"{server(name)} refused connections during the check", "it responds again")
             advice = Advice("check its log, unless a restart was planned")
             yield _warning("probe_failed", [name], text, advice)._replace(ended=back)

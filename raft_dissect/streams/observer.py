@@ -66,17 +66,17 @@ class Observer:
             self._route(observed).mark("lost_request" if by_client else "lost_response", place)
 
     def bare_reset(self, direction: Direction, place: Place) -> None:
-        """Record a RST without ACK that repeats an earlier one, even on a closed connection.
+        """Record a RST without ACK that follows an earlier one, even on a closed connection.
 
-        Its receiver still has a socket, so the first RST did not reach it. During a handshake, a client's RST instead
-        shows that the client has a socket: its firewall resets each SYN-ACK, while the socket repeats the SYN.
+        Its receiver still has a socket, so it neither received nor sent the first RST. During a handshake, a client's
+        RST instead shows that the client has a socket: its firewall resets each SYN-ACK, while it repeats the SYN.
         """
         observed = direction.stream.observed
         if observed is None or observed.end is None or place.time_ns - observed.end.place.time_ns < _SYN_TIMEOUT_NS:
             return
         by_client = direction.activity is observed.sent
-        if observed.end.is_reset and observed.end.by_client == by_client:
-            is_opening = observed.found is None and not (observed.sent.last_ns or observed.served.last_ns)
+        is_opening = observed.found is None and not (observed.sent.last_ns or observed.served.last_ns)
+        if observed.end.is_reset and (observed.end.by_client == by_client or not is_opening):
             self._route(observed).mark("server_persists" if by_client and not is_opening else "client_persists", place)
 
     def payload(self, direction: Direction, segment: Segment, position: int, place: Place) -> None:

@@ -71,3 +71,11 @@ def test_a_rejection_with_port_unreachable_lasts_although_the_traced_process_see
 def test_rejected_responses_to_a_client_are_no_second_cluster():
     """10.77.0.3 probes this member, and its own firewall rejects the SYN-ACKs."""
     assert "cluster 2" not in output("excluded-by-icmp.probed")
+
+
+def test_resets_that_begin_and_end_during_a_check_do_not_make_the_peers_down():
+    """10.77.0.3 leads throughout. For 7 s, both peers reset all packets from 10.77.0.1."""
+    found = output("briefly-excluded.probed")
+    assert found.startswith("unknown: a firewall rejected traffic from server 10.77.0.1 to server 10.77.0.3")
+    assert " down" not in found
+    assert "no leader for" not in found

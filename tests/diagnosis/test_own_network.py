@@ -302,10 +302,12 @@ def test_an_address_that_was_missing_during_the_check_is_not_taken_for_a_network
     assert "firewall" not in found
 
 
-def test_an_outbound_rule_that_was_removed_no_longer_degrades_the_cluster():
-    """10.77.0.1 rejects its own connections for 7 s, until 13 s before the end."""
-    found = line("brief-outbound-rule")
-    assert found.startswith("unknown: server 10.77.0.1 could not connect to servers 10.77.0.3 and 10.77.0.2: check the")
+@pytest.mark.parametrize("name", ["brief-outbound-rule", "brief-outbound-rule.probed"])
+def test_an_outbound_rule_that_was_removed_neither_lasts_nor_becomes_a_fault_of_the_peers(name):
+    """10.77.0.1 rejects its own connections for 7 s, early in the check."""
+    found = line(name)
+    assert found.startswith("unknown: server 10.77.0.1 could not connect to servers")
+    assert "check the log of" not in found
 
 
 def test_a_healthy_leader_mentions_a_follower_that_was_away_during_the_check():

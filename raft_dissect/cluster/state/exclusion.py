@@ -63,15 +63,15 @@ def _kept_running(refusal: Unreached, facts: ClusterFacts, evidence: Evidence) -
 
 
 def _reaches_a_member(refusal: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether a refused host has since led, or opened a connection.
+    """Whether a refused host has led since, or opened a connection meanwhile.
 
     A follower's Raft traffic does not count, because a rule that resets only SYNs spares established connections.
     """
-    sender, since_ns = refusal.sender, refusal.place.time_ns
+    sender, since_ns = refusal.sender, refusal.place.time_ns + TOGETHER_NS  # the rules take effect one by one
     if any(found.leader == sender and found.last >= refusal.place for found in facts.leaders[-1:]):
         return True
     peers = {listener for client, listener, _ in evidence.contacts if client == sender}
-    return any(evidence.at_port(peer, "accepted", sender).first_from(since_ns) for peer in peers)
+    return any(evidence.at_port(peer, "accepted", sender).within(since_ns, refusal.last.time_ns) for peer in peers)
 
 
 def _may_share_rule(lost: Unreached, running: Sequence[Unreached]) -> bool:

@@ -44,10 +44,12 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     attempts = _attempts(view, facts.listed, observations, inspected.unreached, end_ns)
     traceless = tuple(name for name, may_be_dropped in uncaptured.items() if not may_be_dropped)
     rejected = _rejected_locally(view, traceless, facts, evidence)
+    until = None if traceless else _reconnected(view, rejected, facts, evidence)
+    rejected = tuple(name for name in rejected if until or not view.responds(name))
     attempts = attempts._replace(
         uncaptured=traceless,
         rejected_locally=rejected,
-        rejected_until=None if traceless else _reconnected(view, rejected, facts, evidence),
+        rejected_until=until,
         dropped_locally=_dropped_locally(view, facts, evidence),
         ignored=tuple(dict.fromkeys((*attempts.ignored, *ignored))),
         unresolved=_unresolved(view, facts, evidence),
@@ -60,6 +62,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     return view._replace(
         probes=tuple(found for found in conclusive if not _is_outdated(*found, view, evidence)),
         attempts=attempts,
+        reopened=tuple(found for found in view.reopened if found[0] not in rejected),
         transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name, wait_ns in waits.items() if wait_ns >= _SHORT_NS),
         slow_to_answer=tuple(name for name, wait_ns in waits.items() if wait_ns < _SHORT_NS),
@@ -163,7 +166,7 @@ def _rejected_locally(
     names = tuple(
         name
         for name in dict.fromkeys((*refusing, *uncaptured))
-        if name not in captured | rebound and not view.responds(name) and _is_remote(name, view.server, evidence)
+        if name not in captured | rebound and _is_remote(name, view.server, evidence)
         if not _refuses_another_source(name, view.server, evidence)
     )
     # The refusal of a peer without any captured packet may have arrived on another interface.
