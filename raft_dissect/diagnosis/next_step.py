@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.recurrence import recurring
 from raft_dissect.cluster.thresholds import STABLE_NS
@@ -213,20 +214,23 @@ def _inferred_steps(facts: ClusterFacts, health: Health, findings: Sequence[Find
     rejecting = {fault.receiver for fault in rejections}
     rest = members._replace(missing=tuple(absence for absence in members.missing if absence.server not in rejecting))
     lasting = [found for found in lasting if found.kind not in _CLOSED or found.servers[0] not in rejecting]
-    steps = [*_about_exclusions(rejections), *_faults(facts, rest, lasting, findings)]
+    steps = [*_about_exclusions(facts, rejections), *_faults(facts, rest, lasting, findings)]
     if health.leader is not None:
         steps += (*_slow_writes(findings), *_intermittent(facts, members, findings))
     return tuple(dict.fromkeys(steps))
 
 
-def _about_exclusions(rejections: Sequence[LinkFault]) -> Iterator[Step]:
-    """Yield one step for each server that firewalls exclude. The members usually share their rules."""
+def _about_exclusions(facts: ClusterFacts, rejections: Sequence[LinkFault]) -> Iterator[Step]:
+    """Yield one step for each server that firewalls exclude. The members may share a rule, unless Raft works for it."""
     for sender in dict.fromkeys(fault.sender for fault in rejections):
         own = [fault for fault in rejections if fault.sender == sender]
         names = sorted({fault.receiver for fault in own}, key=str)
         verb = "reset" if all(fault.is_reset for fault in own) else "reject"
         fault = f"{servers(names)} {verb}{'s' * (len(names) == 1)} the connections from {server(sender)}"
-        yield Step(fault, f"allow {server(sender)} in the firewall of every member")
+        is_working = facts.current_leader is not None and is_sending(facts, sender)
+        yield Step(
+            fault, f"allow {server(sender)} in the firewall of {servers(names) if is_working else 'every member'}"
+        )
 
 
 def _intermittent(facts: ClusterFacts, members: Quorum, findings: Sequence[Finding]) -> Iterator[Step]:

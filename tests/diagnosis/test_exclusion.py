@@ -79,3 +79,10 @@ def test_resets_that_begin_and_end_during_a_check_do_not_make_the_peers_down():
     assert found.startswith("unknown: a firewall rejected traffic from server 10.77.0.1 to server 10.77.0.3")
     assert " down" not in found
     assert "no leader for" not in found
+
+
+def test_a_host_that_resets_a_peer_does_not_blame_that_peer_for_its_own_timeouts():
+    """LXD's node3 resets all packets from node1, including the SYN-ACKs of its own connections."""
+    found = output("leader-resets-one-peer")
+    assert "server node3 listens, but its host resets the connections from server node1" in found
+    assert "behind a firewall" not in found

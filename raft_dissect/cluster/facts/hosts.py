@@ -3,6 +3,7 @@
 from collections import Counter
 from typing import NamedTuple
 
+from raft_dissect.cluster.facts.network import Unreached
 from raft_dissect.cluster.facts.servers import ServerName
 from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.units import SECOND_NS
@@ -75,10 +76,15 @@ class Attempts(NamedTuple):
         rejected = () if self.rejected_until else self.rejected_locally
         return tuple(dict.fromkeys((*rejected, *self.dropped_locally)))
 
-    def is_blocked_locally(self, peer: ServerName, place: Place) -> bool:
-        """Whether an attempt to reach a peer failed because of the server's own host."""
-        was_rejected = peer in self.rejected_locally and place <= (self.rejected_until or place)
-        return was_rejected or peer in (*self.unsent, *self.ignored, *self.unresolved)
+    def is_blocked_locally(self, lost: Unreached) -> bool:
+        """Whether an attempt to reach a peer failed because of the server's own host.
+
+        A rule that resets a peer's packets also resets its SYN-ACKs, so that the server's own attempts time out.
+        """
+        peer = lost.receiver
+        was_rejected = peer in self.rejected_locally and lost.place <= (self.rejected_until or lost.place)
+        is_reset = self.is_resetting and peer in self.failing and lost.kind == "unanswered"
+        return was_rejected or is_reset or peer in (*self.unsent, *self.ignored, *self.unresolved)
 
 
 class MissingRoutes(NamedTuple):

@@ -106,7 +106,7 @@ def observable(first: Place, last: Place, evidence: Evidence, least_ns: int = 0)
 def observable_attempts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
     """Return the facts without the attempts that their own host blocked, or whose responses the capture may lack."""
     for view in facts.hosts:
-        sent = (lost for lost in facts.unreached if not view.attempts.is_blocked_locally(lost.receiver, lost.place))
+        sent = (lost for lost in facts.unreached if not view.attempts.is_blocked_locally(lost))
         facts = facts._replace(unreached=tuple(sent))
     facts = facts._replace(unreached=without_overheard(facts, evidence))
     if facts.silences and not facts.estimated:
