@@ -24,7 +24,8 @@ def without_exclusions(failures: Sequence[Unreached], facts: ClusterFacts, evide
     """Count the refusals of a firewall as rejections, and omit those that may be its work too."""
     proven, running = _exclusions(failures, facts, evidence)
     kept = (lost for lost in failures if lost in proven or not _may_share_rule(lost, running))
-    return [_as_rejection(lost) if lost in proven else lost for lost in kept]
+    certain = (lost for lost in kept if lost not in proven or not _may_hide_claim(lost, evidence))
+    return [_as_rejection(lost) if lost in proven else lost for lost in certain]
 
 
 def without_excluded_probes(view: HostView, facts: ClusterFacts, evidence: Evidence) -> HostView:
@@ -54,6 +55,11 @@ def _ignores_resets(refusal: Unreached, evidence: Evidence) -> bool:
     first_ns = refusal.place.time_ns - TOGETHER_NS
     shown = persists.within(first_ns, refusal.last.time_ns + RETRY_NS)
     return shown is not None and not evidence.at_port(name, "accepted", sender).within(first_ns, shown.time_ns)
+
+
+def _may_hide_claim(refusal: Unreached, evidence: Evidence) -> bool:
+    """Whether the capture may have dropped the announcement with which a second host took the address."""
+    return evidence.drops.within(refusal.place.time_ns - RETRY_NS, refusal.place.time_ns) is not None
 
 
 def _kept_running(refusal: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
