@@ -39,6 +39,7 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     yield from kernel_faults(view)
     yield from stuck_connections(view, named)
     yield from _aborted_handshakes(view, view.server, named)
+    yield from _missed_probes(facts, view, view.server, named)
     histories = raft_histories(facts, view)
     if not named:  # a known fault explains the promotion of another member
         least_ms = STABLE_NS / 1e6 if is_leader else 0  # younger connections are a doubt there
@@ -187,6 +188,22 @@ def _aborted_handshakes(view: HostView, name: ServerName, named: Collection[Serv
         yield Step(
             f"TLS handshakes between {server(name)} and {servers(peers)} keep failing",
             "compare their cluster certificates and their clocks",
+        )
+
+
+def _missed_probes(
+    facts: ClusterFacts, view: HostView, own: ServerName, named: Collection[ServerName]
+) -> Iterator[Step]:
+    """Describe the peers that respond now, but did not a moment ago. A follower has no other sign of their trouble."""
+    probes = (probe for earlier in view.earlier for probe in earlier.probes or ())
+    missed = {probe.address for probe in probes if probe.outcome in ("timeout", "unreachable", "stalled")}
+    known = {own, *named, *view.missing_routes.peers, *(absence.server for absence in facts.absences)}
+    known |= {name for fault in facts.link_faults for name in fault[:2]}
+    peers = [name for name, probe in view.probes if probe.address in missed and view.responds(name)]
+    if peers := [name for name in peers if name not in known]:
+        yield Step(
+            f"an earlier probe from {server(own)} to {servers(peers)} got no response",
+            "check the load of both ends, and the network between them",
         )
 
 

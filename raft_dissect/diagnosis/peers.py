@@ -210,11 +210,16 @@ def past_silences(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield the latest ended periods without a visible leader that no single server or link explains."""
     gaps = [gap for gap in facts.leader_unknown if gap.cause in UNSEEN_LEADER]
     past = (absence for absence in facts.absences if absence.evidence == "isolated" and absence.ended)
-    long = [gap for gap in gaps if gap.last.time_ns - gap.first.time_ns >= facts.timing.hung_ns]
-    if while_led := [absence for absence in past if not any(absence.overlaps(gap.first, gap.last) for gap in long)]:
-        yield _unanswered(facts, while_led)
-    for gap in gaps[-MAX_SEPARATE_FINDINGS:]:
-        yield from _past_silence(facts, gap)
+    described = {gap: [*_past_silence(facts, gap)] for gap in gaps[-MAX_SEPARATE_FINDINGS:]}
+    # Invariant: a lost contact stays reported, either with its period or on its own.
+    unreported = {gap for gap, findings in described.items() if not findings and gap.last != facts.end}
+    long = [
+        gap for gap in gaps if gap.last.time_ns - gap.first.time_ns >= facts.timing.hung_ns and gap not in unreported
+    ]
+    if alone := [absence for absence in past if not any(absence.overlaps(gap.first, gap.last) for gap in long)]:
+        yield _unanswered(facts, alone)
+    for findings in described.values():
+        yield from findings
 
 
 def _past_silence(facts: ClusterFacts, gap: LeaderUnknown) -> Iterator[Finding]:

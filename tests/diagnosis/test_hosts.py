@@ -652,3 +652,10 @@ def test_a_probe_without_packets_implicates_its_own_host_only_if_the_capture_wou
 
 def test_the_length_of_a_check_counts_from_the_first_inspection(capture):
     assert inspected_seconds(api.analyze(capture(host(1), LEADING, seconds=12))) == 12
+
+
+def test_a_follower_mentions_a_probe_that_failed_a_moment_ago(tmp_path):
+    items = [inspected(host(2, probes={3: "timeout"})), *FOLLOWING, inspected(host(2, probes={}), 10)]
+    (path := tmp_path / "check.pcapng").write_bytes(b"".join(pcapng_file(items, 1)))
+    line = run("health", str(path)).out
+    assert line.startswith("unknown: an earlier probe from server node2 to server node3 got no response: check")

@@ -315,3 +315,8 @@ def test_a_healthy_leader_mentions_a_follower_that_was_away_during_the_check():
     found = line("brief-resets.leader")
     assert found.startswith("healthy: ")
     assert "server 10.77.0.1 was cut off" in found
+
+
+def test_a_leader_that_was_isolated_and_replaced_keeps_reporting_the_lost_contact():
+    """For 6 s, the switch drops all packets to LXD's node3. It steps down just before that ends."""
+    assert line("briefly-isolated-leader").startswith("unknown: contact with servers node2 and node1 was lost for 6")
