@@ -157,9 +157,8 @@ def _no_route(facts: ClusterFacts, view: HostView, name: ServerName) -> Finding:
     peers, lacks_carrier, ended, lacked_address = view.missing_routes
     if lacked_address:
         advice = Advice("check DHCP and the log of its network configuration")
-        return _finding("address_missing", name, Description("lost its address for a while"), advice)._replace(
-            ended=ended
-        )
+        text = Description("lost its address for a while")
+        return _finding("address_missing", name, text, advice)._replace(ended=ended)
     if lacks_carrier:
         fault, action = "no carrier on its link to", _CHECK_LINK
     is_offline = lacks_carrier and len(peers) >= len(facts.listed) - 1
