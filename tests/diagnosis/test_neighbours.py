@@ -72,3 +72,14 @@ def test_a_host_that_cannot_resolve_a_peer_is_not_blamed_for_leaving_it_unanswer
     line = run("health", path("peer-sends-no-icmpv6")).out
     assert "does not answer the packets" not in line
     assert "server fd77::2 is cut off" in line
+
+
+@pytest.mark.parametrize(("requests", "was_unanswered"), [((0,), False), ((0, 1, 2), True)])
+def test_a_reply_that_needed_several_requests_is_remembered(requests, was_unanswered):
+    """Until that reply, the host could not acknowledge anything, whatever its firewall does."""
+    neighbours = NeighbourRequests()
+    for seconds in requests:
+        neighbours.note_request("a", "b", (10 + seconds) * SECOND)
+    neighbours.note_reply("a", "b", (10 + requests[-1]) * SECOND)
+    assert neighbours.was_unanswered("a", "b", 10 * SECOND) == was_unanswered
+    assert not neighbours.was_unanswered("a", "b", 20 * SECOND)

@@ -320,3 +320,10 @@ def test_a_healthy_leader_mentions_a_follower_that_was_away_during_the_check():
 def test_a_leader_that_was_isolated_and_replaced_keeps_reporting_the_lost_contact():
     """For 6 s, the switch drops all packets to LXD's node3. It steps down just before that ends."""
     assert line("briefly-isolated-leader").startswith("unknown: contact with servers node2 and node1 was lost for 6")
+
+
+def test_a_known_cause_replaces_the_remark_about_missing_data():
+    """The firewall of the stand-by fd77::1 drops large packets, so its process never reads them."""
+    found = line("mtu-at-traced-standby")
+    assert "large packets from server fd77::4 to server fd77::1 have been lost" in found
+    assert "has not received data" not in found
