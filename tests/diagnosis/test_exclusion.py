@@ -86,3 +86,16 @@ def test_a_host_that_resets_a_peer_does_not_blame_that_peer_for_its_own_timeouts
     found = output("leader-resets-one-peer")
     assert "server node3 listens, but its host resets the connections from server node1" in found
     assert "behind a firewall" not in found
+
+
+def test_a_leader_that_both_followers_reset_for_seconds_does_not_say_that_they_restarted():
+    found = output("briefly-excluded.leader", "report")
+    assert "A firewall rejected traffic" in found
+    assert "restarted" not in found
+    assert "were down" not in found
+
+
+def test_real_resets_end_an_icmp_rejection():
+    """The firewall of fd77::2 rejects connections for 4 s, and a second later its server is killed."""
+    assert "server fd77::2 is down" in output("rejected-then-killed")
+    assert "A firewall has rejected" not in output("rejected-then-killed", "report")

@@ -46,7 +46,14 @@ def stopped(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns:
         and (traced is None or episode.begun < traced.place)
     ]
     inferred = [found.observing("raft answered") if _kept_leading(found, facts) else found for found in inferred]
+    inferred = [found.observing("process answered") if _kept_sockets(found, facts) else found for found in inferred]
     return with_unseen_exits(sorted([*exits, *inferred], key=lambda episode: episode.begun), evidence)
+
+
+def _kept_sockets(episode: Episode, facts: ClusterFacts) -> bool:
+    """Whether refusals began while the server's firewall was known to reset connections that it still had."""
+    resets = (fault for fault in facts.link_faults if fault.is_reset and fault.receiver == episode.server)
+    return episode.evidence == "refused" and any(fault.place <= episode.begun <= fault.last for fault in resets)
 
 
 def _kept_leading(episode: Episode, facts: ClusterFacts) -> bool:
