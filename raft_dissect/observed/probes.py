@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.util.bounded import get_or_create, put_last
+from raft_dissect.util.bounded import get_or_create
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
@@ -35,7 +35,10 @@ class CapturedProbe(NamedTuple):
 
 
 class CapturedProbes:
-    """The latest probes between each pair of hosts, oldest first."""
+    """The latest probes between each pair of hosts, oldest first.
+
+    Invariant: the last unanswered probe of a port stays, so that a missing one is known to have sent no SYN.
+    """
 
     def __init__(self) -> None:
         self._probes: dict[tuple[str, str], list[CapturedProbe]] = {}
@@ -43,7 +46,10 @@ class CapturedProbes:
     def note_opened(self, source: Endpoint, target: Endpoint, time_ns: int) -> None:
         """Record a probe's SYN."""
         probes = get_or_create(self._probes, (source.host, target.host), list)
-        put_last(probes, CapturedProbe(source.port, target.port, time_ns), _MAX_PER_PAIR)
+        if len(probes) >= _MAX_PER_PAIR:
+            kept = {probe.port: probe for probe in probes[: _MAX_PER_PAIR // 2] if probe.answered_ns is None}
+            probes.remove(next((probe for probe in probes if kept.get(probe.port) != probe), probes[0]))
+        probes.append(CapturedProbe(source.port, target.port, time_ns))
 
     def note_sent(self, sender: Endpoint, receiver: Endpoint, time_ns: int, *, is_data: bool) -> None:
         """Record a reset, or the first segment with data, which may be a response to a probe."""

@@ -314,6 +314,8 @@ class Inspection(NamedTuple):
     """The last pause of the local process that has ended: the inspections that first showed it, and its end."""
     back_online: tuple[tuple[str, Place], ...] = ()
     """The members that LXD or Incus had marked offline, by address, and when the mark was gone."""
+    last_denied_ns: tuple[tuple[str, int], ...] = ()
+    """For each address, the latest `denied_ns` of the earlier probes."""
 
     def followed_by(self, facts: HostFacts, place: Place) -> Inspection:
         """Return the next inspection of the same host."""
@@ -324,6 +326,7 @@ class Inspection(NamedTuple):
         refused = self.refusing | {probe.address for probe in self.facts.probes or () if probe.outcome == "refused"}
         back = {p.address: place for p in facts.probes or () if p.outcome == "responded" and p.address in refused}
         reopened = tuple((dict(self.reopened) | back).items())
+        denied = {probe.address: probe.denied_ns for probe in self.facts.probes or () if probe.denied_ns}
         earlier = (*self.earlier, (self.facts, self.place))[-_MAX_EARLIER:]
         paused = [at for _, at in takewhile(lambda found: found[0].is_paused, reversed(earlier))]
         pause = (paused[-1], place) if paused and not facts.is_paused else self.pause
@@ -337,6 +340,7 @@ class Inspection(NamedTuple):
             earlier=earlier,
             refusing=refused.difference(back),
             pause=pause,
+            last_denied_ns=tuple((dict(self.last_denied_ns) | denied).items()),
             back_online=tuple((dict(self.back_online) | dict.fromkeys(_back_online(earlier, facts), place)).items()),
         )
 

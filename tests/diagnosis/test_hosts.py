@@ -9,8 +9,9 @@ import pytest
 from raft_dissect import api
 from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.commands.referral import inspected_seconds, with_probe_hint, with_wait_hint
+from raft_dissect.observed.probes import CapturedProbes
 from raft_dissect.results.condition import conditions
-from raft_dissect.values import Member
+from raft_dissect.values import Endpoint, Member
 from raft_dissect.values.host import HostFacts, PeerHistory, Probe, ServerProcess
 from tests.support.build.absences import refused, without_server_2
 from tests.support.build.heartbeats import beat, heartbeats
@@ -634,20 +635,18 @@ def test_refusals_show_a_firewall_only_if_a_later_inspection_finds_the_listener(
 
 
 @pytest.mark.parametrize(
-    ("denied_at", "subject"),
+    ("denied_at", "step"),
     [
-        pytest.param(-0.5, "10.0.0.3", id="before the capture"),
-        pytest.param(5, "2", id="during the capture"),
-        pytest.param(9.7, "10.0.0.3", id="while its packets may be buffered"),
+        pytest.param(-0.5, "server 10.0.0.3 refuses", id="before the capture"),
+        pytest.param(5, "server 2 cannot connect", id="during the capture"),
+        pytest.param(9.7, "capture on the leader", id="while its packets may be buffered"),
     ],
 )
-def test_a_probe_without_packets_implicates_its_own_host_only_if_the_capture_would_show_them(
-    capture, denied_at, subject
-):
+def test_a_probe_without_packets_implicates_its_own_host_only_if_the_capture_would_show_them(capture, denied_at, step):
     facts = host(2, probes={})
     refused = Probe(address(3), "refused", denied_ns=START + int(denied_at * SECOND))
     record = health(capture(facts._replace(probes=(*facts.probes[:2], refused)), FOLLOWING))
-    assert re.match(r"server (\S+) ", record["next_step"])[1] == subject
+    assert record["next_step"].startswith(step)
 
 
 def test_the_length_of_a_check_counts_from_the_first_inspection(capture):
@@ -659,3 +658,14 @@ def test_a_follower_mentions_a_probe_that_failed_a_moment_ago(tmp_path):
     (path := tmp_path / "check.pcapng").write_bytes(b"".join(pcapng_file(items, 1)))
     line = run("health", str(path)).out
     assert line.startswith("unknown: an earlier probe from server node2 to server node3 got no response: check")
+
+
+def test_the_syn_of_a_refused_probe_outlasts_many_successful_ones():
+    """Otherwise a peer's restart early in a long check would later count against the local firewall."""
+    probes, target = CapturedProbes(), Endpoint("10.0.0.3", 9001)
+    for second in range(200):
+        source = Endpoint("10.0.0.2", 40000 + second)
+        probes.note_opened(source, target, second * SECOND)
+        if second != 5:
+            probes.note_sent(target, source, second * SECOND + 1, is_data=True)
+    assert probes.last_until({target.host}, target.port, 6 * SECOND - 1).time_ns == 5 * SECOND

@@ -327,3 +327,8 @@ def test_a_known_cause_replaces_the_remark_about_missing_data():
     found = line("mtu-at-traced-standby")
     assert "large packets from server fd77::4 to server fd77::1 have been lost" in found
     assert "has not received data" not in found
+
+
+def test_earlier_probes_that_never_left_the_host_are_no_restart_of_a_peer():
+    """fd77::1 resets its own SYNs for 6 s. All probes succeed afterwards."""
+    assert line("brief-syn-rule.probed").startswith("unknown: server fd77::1 could not connect to servers")

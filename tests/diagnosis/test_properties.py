@@ -54,6 +54,7 @@ _ALWAYS = {
         "back-after-probe",
         "blocking-switch.follower",
         "brief-own-firewall.pcap",
+        "brief-syn-rule",
         "drops-long-packets",
         "excluded-by-icmp.probed",
         "frozen-sole-voter",

@@ -117,6 +117,8 @@ class HostView(NamedTuple):
     missing_routes: MissingRoutes = MissingRoutes()
     reopened: tuple[tuple[ServerName, Place], ...] = ()
     """The peers that refused an earlier probe, and since when they have responded."""
+    last_denied_ns: tuple[tuple[ServerName, int], ...] = ()
+    """For each member, when its last probe that was refused or rejected began."""
     unanswering: tuple[ServerName, ...] = ()
     """The peers that complete TLS handshakes, but leave the first request of each new dqlite client unanswered."""
     awaited: tuple[tuple[ServerName, int], ...] = ()

@@ -17,7 +17,7 @@ from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values.host import Probe
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.facts.hosts import Attempts, HostView
@@ -30,31 +30,37 @@ def with_filtering(view: HostView, facts: ClusterFacts, evidence: Evidence, obse
     """Complete `view.attempts`, and keep only the probes that tested a peer."""
     answered = dict(_answered_after_all(view, facts, observations))
     uncaptured = dict(_uncaptured(view, facts, evidence, observations))
+    formerly = dict(_formerly_uncaptured(view, facts, evidence, observations))
     probes = ((name, Probe(probe.address, "responded") if name in answered else probe) for name, probe in view.probes)
-    view = view._replace(probes=tuple(found for found in probes if found[0] not in uncaptured))
+    lifted = {name: back for name, back in view.reopened if formerly.get(name)}
+    view = view._replace(
+        probes=tuple(found for found in probes if found[0] not in uncaptured),
+        reopened=tuple(found for found in view.reopened if found[0] not in formerly),
+    )
     ignored = (name for name, is_ignored in answered.items() if is_ignored and name != view.server)
-    traceless = tuple(name for name, may_be_dropped in uncaptured.items() if not may_be_dropped)
-    attempts = _with_rejections(view.attempts._replace(uncaptured=traceless), view, facts, evidence)._replace(
+    attempts = view.attempts._replace(
+        uncaptured=tuple(name for name, is_proven in uncaptured.items() if is_proven),
         dropped_locally=_dropped_locally(view, facts, evidence),
         ignored=tuple(dict.fromkeys((*view.attempts.ignored, *ignored))),
         unresolved=_unresolved(view, facts, evidence),
         undelivered=_undelivered(view, facts, evidence),
         recovered=() if view.attempts.other_mac else tuple(_recovered(view, facts, evidence, observations)),
     )
+    attempts = _with_rejections(attempts, lifted, view, facts, evidence)
     conclusive = _conclusive_probes(without_excluded_probes(view, facts, evidence), attempts)
-    return view._replace(
-        attempts=attempts,
-        probes=tuple(found for found in conclusive if not _is_outdated(*found, view, evidence)),
-        reopened=tuple(found for found in view.reopened if found[0] not in attempts.rejected_locally),
-    )
+    current = (found for found in conclusive if not _is_outdated(*found, view, evidence))
+    return view._replace(attempts=attempts, probes=tuple(current))
 
 
-def _with_rejections(attempts: Attempts, view: HostView, facts: ClusterFacts, evidence: Evidence) -> Attempts:
-    """Add the host's own rejections. A probe that succeeds refutes them, unless they are over."""
-    peers = _rejected_locally(view, attempts.uncaptured, facts, evidence)
-    until = None if attempts.uncaptured else _reconnected(view, peers, facts, evidence)
-    rejected = tuple(name for name in peers if until or not view.responds(name))
-    return attempts._replace(rejected_locally=rejected, rejected_until=until)
+def _with_rejections(
+    attempts: Attempts, lifted: Mapping[ServerName, Place], view: HostView, facts: ClusterFacts, evidence: Evidence
+) -> Attempts:
+    """Add the host's own rejections. `lifted` has the peers whose probes left no packet, until they succeeded."""
+    peers = _rejected_locally(view, (*attempts.uncaptured, *lifted), facts, evidence)
+    until = _reconnected(view, peers, facts, evidence) or max(lifted.values(), default=None)
+    if attempts.uncaptured or until is None:  # a probe that succeeds refutes a rejection that seems to last
+        return attempts._replace(rejected_locally=tuple(name for name in peers if not view.responds(name)))
+    return attempts._replace(rejected_locally=peers, rejected_until=until)
 
 
 def _answered_after_all(
@@ -91,20 +97,41 @@ def _is_outdated(name: ServerName, probe: Probe, view: HostView, evidence: Evide
 def _uncaptured(
     view: HostView, facts: ClusterFacts, evidence: Evidence, observations: Observations
 ) -> Iterator[tuple[ServerName, bool]]:
-    """Yield the remote peers whose denied probes have no SYN in the capture, and whether drops may explain that."""
-    if view.server is None or view.is_stopped or not evidence.sees_tcp:
-        return
-    end_ns, members = evidence.end.time_ns, dict(facts.listed)
+    """Yield the peers whose denied probes have no SYN in the capture, and whether the capture would show one."""
     recent = [probe for found in (*view.earlier, view.facts) for probe in found.probes or ()]
-    covered = range(view.first.time_ns, end_ns - SECOND_NS)  # the newest packets may still be in the ring
     for name, latest in view.probes:
         denied = (probe.denied_ns for probe in recent if probe.address == latest.address and probe.denied_ns)
-        times = [time_ns for time_ns in denied if time_ns in covered]
-        if latest.denied_ns and times and _is_remote(name, view.server, evidence):
-            hosts = {*map(canonical, members[name].hosts)}
-            last = observations.probes.last_until(hosts, port_number(latest.address), end_ns)
-            if last is None or last.time_ns < times[0] - IN_FLIGHT_NS:
-                yield name, all(evidence.drops.within(time_ns, time_ns + SECOND_NS) for time_ns in times)
+        times = [time_ns for time_ns in denied if _was_capturing(name, time_ns, view, evidence)]
+        if latest.denied_ns and times and not _has_syn(name, times[0], evidence.end.time_ns, facts, observations):
+            yield name, any(_is_complete(time_ns, evidence) for time_ns in times)
+
+
+def _formerly_uncaptured(
+    view: HostView, facts: ClusterFacts, evidence: Evidence, observations: Observations
+) -> Iterator[tuple[ServerName, bool]]:
+    """Like `_uncaptured`, for the last denied probe before the latest round."""
+    for name, time_ns in view.last_denied_ns:
+        is_captured = _has_syn(name, time_ns, time_ns + SECOND_NS, facts, observations)
+        if _was_capturing(name, time_ns, view, evidence) and not is_captured:
+            yield name, _is_complete(time_ns, evidence)
+
+
+def _was_capturing(name: ServerName, time_ns: int, view: HostView, evidence: Evidence) -> bool:
+    """Whether an interface was being captured when a remote peer was probed. The first round may precede that."""
+    if view.server is None or view.is_stopped or not evidence.sees_tcp:
+        return False
+    return view.first.time_ns <= time_ns and _is_remote(name, view.server, evidence)
+
+
+def _is_complete(time_ns: int, evidence: Evidence) -> bool:
+    """Whether the packets of a moment were neither dropped, nor are still in the ring."""
+    return time_ns + SECOND_NS < evidence.end.time_ns and not evidence.drops.within(time_ns, time_ns + SECOND_NS)
+
+
+def _has_syn(name: ServerName, first_ns: int, last_ns: int, facts: ClusterFacts, observations: Observations) -> bool:
+    member = dict(facts.listed)[name]
+    last = observations.probes.last_until({*map(canonical, member.hosts)}, port_number(member.address), last_ns)
+    return last is not None and last.time_ns >= first_ns - IN_FLIGHT_NS
 
 
 def _is_remote(name: ServerName, own: ServerName, evidence: Evidence) -> bool:
