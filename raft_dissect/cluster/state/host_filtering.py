@@ -109,11 +109,12 @@ def _uncaptured(
 def _formerly_uncaptured(
     view: HostView, facts: ClusterFacts, evidence: Evidence, observations: Observations
 ) -> Iterator[tuple[ServerName, bool]]:
-    """Like `_uncaptured`, for the last denied probe before the latest round."""
-    for name, time_ns in view.last_denied_ns:
-        is_captured = _has_syn(name, time_ns, time_ns + SECOND_NS, facts, observations)
-        if _was_capturing(name, time_ns, view, evidence) and not is_captured:
-            yield name, _is_complete(time_ns, evidence)
+    """Like `_uncaptured`, for the last denied probe of each peer that has responded since."""
+    denied = dict(view.last_denied_ns)
+    for name, back in view.reopened:
+        is_known = name in denied and _was_capturing(name, denied[name], view, evidence)
+        if is_known and not _has_syn(name, denied[name], back.time_ns, facts, observations):
+            yield name, _is_complete(denied[name], evidence)
 
 
 def _was_capturing(name: ServerName, time_ns: int, view: HostView, evidence: Evidence) -> bool:
@@ -130,8 +131,8 @@ def _is_complete(time_ns: int, evidence: Evidence) -> bool:
 
 def _has_syn(name: ServerName, first_ns: int, last_ns: int, facts: ClusterFacts, observations: Observations) -> bool:
     member = dict(facts.listed)[name]
-    last = observations.probes.last_until({*map(canonical, member.hosts)}, port_number(member.address), last_ns)
-    return last is not None and last.time_ns >= first_ns - IN_FLIGHT_NS
+    target = {*map(canonical, member.hosts)}, port_number(member.address)
+    return observations.probes.has_unanswered(*target, first_ns - IN_FLIGHT_NS, last_ns)
 
 
 def _is_remote(name: ServerName, own: ServerName, evidence: Evidence) -> bool:
