@@ -211,12 +211,15 @@ def past_silences(facts: ClusterFacts) -> Iterator[Finding]:
     gaps = [gap for gap in facts.leader_unknown if gap.cause in UNSEEN_LEADER]
     past = (absence for absence in facts.absences if absence.evidence == "isolated" and absence.ended)
     described = {gap: [*_past_silence(facts, gap)] for gap in gaps[-MAX_SEPARATE_FINDINGS:]}
-    # Invariant: a lost contact stays reported, either with its period or on its own.
     unreported = {gap for gap, findings in described.items() if not findings and gap.last != facts.end}
-    long = [
-        gap for gap in gaps if gap.last.time_ns - gap.first.time_ns >= facts.timing.hung_ns and gap not in unreported
-    ]
-    if alone := [absence for absence in past if not any(absence.overlaps(gap.first, gap.last) for gap in long)]:
+    long = [gap for gap in gaps if gap.last.time_ns - gap.first.time_ns >= facts.timing.hung_ns]
+
+    def is_covered(absence: Absence) -> bool:
+        """A leader steps down seconds after it loses contact, so that its period may be too short for a finding."""
+        during = (gap for gap in long if absence.overlaps(gap.first, gap.last))
+        return any(gap not in unreported or absence.place >= gap.first for gap in during)
+
+    if alone := [absence for absence in past if not is_covered(absence)]:
         yield _unanswered(facts, alone)
     for findings in described.values():
         yield from findings

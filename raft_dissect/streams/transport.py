@@ -220,9 +220,9 @@ class Transport:
             waits.copied_ns = place.time_ns
         elif waits.copied_ns and place.time_ns - waits.copied_ns >= MIN_RTO_NS:
             waits.copied_ns = place.time_ns
-            self._count(direction, waits, segment.length, place)
+            self._count(direction, waits, None, place)  # a stand-in for unread data does not have its size
 
-    def _count(self, direction: Direction, waits: Unacknowledged, size: int, place: Place) -> None:
+    def _count(self, direction: Direction, waits: Unacknowledged, size: int | None, place: Place) -> None:
         waits.times += 1
         if place.time_ns - waits.since.time_ns >= _UNANSWERED_NS:
             waits.is_reported = True

@@ -43,6 +43,7 @@ _ALWAYS = {
         "11114-",
         "13217-",
         "0393-",
+        "15100-",
         "15135-",
         "20415-",
         "20434-",
@@ -73,6 +74,7 @@ _ALWAYS = {
     "IPv6": ("11225-", "15100-", "35620-", "s8-reorder10-canon-0.18.1.", "peer-drops-arp"),
     "drops": (
         "s9-canon0.18.1+cowsql",
+        "clocks-differ.old-leader",
         "commits-what-is-lost",
         "5127-",
         "5472-",

@@ -108,7 +108,7 @@ class Unreached(NamedTuple):
     heard: Place | None
     """When the receiver's host last sent a packet before the period; None if unknown. The frame number is 0."""
     size: int | None
-    """Bytes of payload in the unacknowledged segment; 0 if even bare ACKs are lost."""
+    """Bytes of payload in the unacknowledged segment; 0 if even bare ACKs are lost, and None if unknown."""
     by: str | None
     """The host that sent the ICMP errors."""
     mtu: int | None

@@ -29,7 +29,8 @@ def with_forgotten(
 
 def _is_bypassed(failure: Unreached, evidence: Evidence) -> bool:
     """Whether a small segment was never acknowledged, although a new connection to the same port worked meanwhile."""
-    if failure.kind != "unacknowledged" or failure.ended or (failure.size or 0) >= thresholds.LARGE_SEGMENT:
+    is_small = failure.size is not None and failure.size < thresholds.LARGE_SEGMENT
+    if failure.kind != "unacknowledged" or failure.ended or not is_small:
         return False
     since_ns = failure.place.time_ns - thresholds.TOGETHER_NS
     if evidence.at_port(failure.receiver, "selective", failure.sender).within(since_ns, failure.last.time_ns):

@@ -474,7 +474,7 @@ def _is_overtaken(outage: Outage, evidence: Evidence) -> bool:
     the TLS handshake.
     """
     if not evidence.lifecycle or any(
-        failure.kind != "unacknowledged" or not failure.size for failure in outage.failures
+        failure.kind != "unacknowledged" or failure.size == 0 for failure in outage.failures
     ):
         return False
     receiver, sender, first_ns = outage.receiver, outage.sender, outage.first.time_ns
