@@ -38,8 +38,8 @@ def test_path_gives_the_complete_script(home: Path) -> None:
 def test_the_script_is_rewritten_only_if_damaged(home: Path) -> None:
     path = wireshark.path()
     assert path.is_relative_to(home)
-    written = path.stat()
-    assert wireshark.path().stat() == written
+    written, reused = path.stat(), wireshark.path().stat()
+    assert (reused.st_ino, reused.st_mtime_ns) == (written.st_ino, written.st_mtime_ns)
     path.write_text("-- half of it")
     assert wireshark.path().read_text() == script()
     assert [each.name for each in path.parent.iterdir()] == ["craft.lua"]
