@@ -256,12 +256,13 @@ def _blocked(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, 
             ),
             Advice(f"check whether {ends} drops ARP or ICMPv6, and the routes and the link between them"),
         )
-    if all((fault.size or 0) >= LARGE_SEGMENT for fault in faults):
+    if all(fault.is_size_unknown or (fault.size or 0) >= LARGE_SEGMENT for fault in faults):
+        sizes = "Their size is unknown" if any(each.is_size_unknown for each in faults) else "All of them were large"
         return (
             "server_unresponsive",
             Description(
                 f"segments {link} {unacknowledged}, although its host kept sending",
-                context="All of them were large, so a firewall and an MTU problem look the same.",
+                context=f"{sizes}, so a firewall and an MTU problem look the same.",
             ),
             Advice(
                 f"check the firewall at {server(fault.receiver)}, and the MTU of the path",

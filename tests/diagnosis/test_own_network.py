@@ -278,7 +278,7 @@ def test_a_refusal_without_any_packet_leaves_both_hosts_as_suspects():
 def test_a_follower_whose_firewall_briefly_drops_the_heartbeats_does_not_report_a_lost_leader():
     """10.77.0.2 drops the packets to its port for 6 s during the check. 10.77.0.1 leads throughout."""
     found = line("brief-own-firewall")
-    assert "check for a firewall at server 10.77.0.2" in found
+    assert "check the firewall at server 10.77.0.2" in found
     assert "no leader" not in found
 
 

@@ -123,6 +123,8 @@ class LinkFault(NamedTuple):
     """Whether `by` is the receiver's own host."""
     may_continue: bool = False
     """Whether `ended` is only the last attempt, because the capture would not show a recovery."""
+    is_size_unknown: bool = False
+    """Whether the lost segments may have been large. A trace does not show the data that its process never read."""
 
     @property
     def proves_firewall(self) -> bool:

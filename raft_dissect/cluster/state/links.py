@@ -335,6 +335,7 @@ def _fault(outage: Outage, kind: LinkFaultKind, evidence: Evidence) -> LinkFault
         raft_flows=_raft_flows(outage, evidence),
         is_selective=_is_selective(outage, evidence),
         is_unsent=_is_unsent(outage, evidence),
+        is_size_unknown=all(lost.kind == "unacknowledged" and lost.size is None for lost in outage.failures),
     )
 
 
