@@ -160,3 +160,16 @@ def test_a_series_of_vote_requests_outlasts_the_leader_that_it_was_against(succe
             script.request_vote(3, 1, 3, (2, 1), pre=1)
     (absence,) = analyze(script.packets()).clusters[0].absences
     assert (absence.server, absence.evidence, bool(absence.ended)) == (3, "campaign", True)
+
+
+@pytest.mark.parametrize(
+    ("name", "outage"),
+    [
+        pytest.param("leader-replaced.follower", "no leader for 4.", id="the leader lost its address"),
+        pytest.param("late-vote-refusal", "no leader for 6.", id="it refused its successor after it was back"),
+    ],
+)
+def test_the_replacement_of_a_briefly_isolated_leader_is_no_fault_of_the_observer(name, outage):
+    found = run("health", str(TEST_DATA / f"services/{name}.pcapng.xz")).out
+    assert outage in found
+    assert "listening address" not in found

@@ -332,3 +332,10 @@ def test_a_known_cause_replaces_the_remark_about_missing_data():
 def test_earlier_probes_that_never_left_the_host_are_no_restart_of_a_peer():
     """fd77::1 resets its own SYNs for 6 s. All probes succeed afterwards."""
     assert line("brief-syn-rule.probed").startswith("unknown: server fd77::1 could not connect to servers")
+
+
+def test_own_resets_do_not_implicate_the_address_of_a_peer_whose_later_packets_were_dropped():
+    """The outbound rule is at 10.77.0.1."""
+    found = line("outbound-resets-with-drops")
+    assert "server 10.77.0.1 cannot connect to servers" in found
+    assert "does not respond at its address" not in found

@@ -189,13 +189,14 @@ class Observers:
 
     def __init__(self, outages: Sequence[Outage], facts: ClusterFacts, evidence: Evidence) -> None:
         self._rebound, self._elections, self._evidence = facts.rebindings, facts.elections, evidence
-        self._vantage, self._hosts = facts.vantage, facts.hosts
+        self._vantage, self._hosts, self._leaders = facts.vantage, facts.hosts, facts.leaders
         self._unreachable = {view.server for view in facts.hosts if is_unreachable(facts, view)}
         self._delayed = {view.server for view in facts.hosts if view.has_slow_link}
         """The inspected servers whose heartbeats may be so late that healthy followers request votes."""
         self._singled_out = {name for view in facts.hosts for name in singled_out(facts, view)}
         self._may_lead = {name for view in facts.hosts[:1] for name in may_lead_unseen(facts, view)}
         self._misled = {name for view in facts.hosts for name in view.misled}
+        self._unsent = {name for view in facts.hosts for name in view.attempts.unsent}
         self._stuck = {(view.server, peer) for view in facts.hosts for peer in view.unacknowledging}
         """The links on which an inspected host's kernel keeps retransmitting. A short capture may not show that."""
         self._outages: dict[ServerName, dict[ServerName, list[Outage]]] = {}
@@ -210,6 +211,8 @@ class Observers:
             return episode  # neither depends on the capture, or on a connection that the peer opens
         if episode.server in self._misled:
             return episode.observing("address rebound", "observer rebound")
+        if episode.server in self._unsent and episode.evidence == "refused" and episode.ended is None:
+            return None  # the observer's own firewall sends these resets
         by_host = self._by_its_host(episode)  # dropped packets do not change what the host shows
         episode = by_host or episode
         seen = episode if episode.attempts & _DIRECT else self._without_drops(episode)
@@ -302,7 +305,9 @@ class Observers:
             return doubted.observing("observer rebound") if any(found.is_proven for found in rebound) else doubted
         if is_decided:
             return episode
-        return self._tested(episode, observers, failing) if observers else episode.observing("observer answered")
+        if not observers or self._was_replaced(episode):
+            return episode.observing("observer answered")
+        return self._tested(episode, observers, failing)
 
     def _until_reached(self, episode: Episode, rebound: Sequence[Rebinding]) -> Episode:
         """Reopen an episode that ended only because the server sends from a new address, which nobody dials."""
@@ -333,6 +338,19 @@ class Observers:
         inbound = reduce(or_, map(evidence.raft_to, observers))
         is_over = episode.ended is None and inbound.first_from(tried.time_ns + thresholds.RETRY_NS)
         return episode._replace(ended=inbound.first_from(tried.time_ns)) if is_over else episode
+
+    def _was_replaced(self, episode: Episode) -> bool:
+        """Whether a third server helped to replace a silent leader at once, and so had lost it like the observer."""
+        name, timing = episode.server, self._evidence.timing
+        ended = (found for found in self._leaders if abs(found.last.time_ns - episode.begun.time_ns) <= timing.pause_ns)
+        before = next((found for found in ended if found.leader == name != self._vantage), None)
+        if before is None:
+            return False
+        won = (found for found in self._elections if (found.term, found.outcome) == (before.term + 1, "won"))
+        prompt = (found for found in won if found.place.time_ns - before.last.time_ns <= timing.campaign_ns)
+        return any(
+            {found.candidate, *found.granted} - {name, self._vantage} for found in prompt if found.candidate != name
+        )
 
     def _failing(self, sender: ServerName, receiver: ServerName, period: _Period) -> list[Outage]:
         return [outage for outage in self._outages.get(receiver, {}).get(sender, ()) if outage.overlaps(*period)]

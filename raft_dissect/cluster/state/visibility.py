@@ -85,7 +85,9 @@ class Visibility:
         if gap.last.time_ns <= trusted_until_ns and not gap.begins and not self._places:
             return None
         inside = between(self._elections, gap.first, gap.last)
-        if any(election.place.time_ns > trusted_until_ns and is_refused_for_leader(election) for election in inside):
+        # A former leader also refuses its successor, which has the votes of a majority.
+        failed = (election for election in inside if election.outcome != "won")
+        if any(election.place.time_ns > trusted_until_ns and is_refused_for_leader(election) for election in failed):
             return "voter_has_leader"
         # A leader that appears without an election has led alone, even if all its connections are new.
         if gap.begins and not inside and (gap.cause != "start" or gap.ended_by == "elected"):
