@@ -212,3 +212,10 @@ def test_unanswered_attempts_prove_a_firewall_only_if_other_connections_work(vie
 def test_a_follower_that_only_sees_reset_handshakes_names_the_address_conflict():
     alarms = diagnosed(25024, "at1.wire.whole").alarms
     assert [(found["kind"], found["ended"]) for found in alarms] == [("address_conflict", None)]
+
+
+def test_a_refusal_just_before_the_first_sign_of_a_second_mac_address_is_no_firewall():
+    """Another host has the address fd77::5, and resets the connections that are meant for that member."""
+    found = run("events", str(TEST_DATA / "reported" / "second-mac-after-refusal.pcap.xz")).out
+    assert "probably leader" in found
+    assert "firewall" not in found

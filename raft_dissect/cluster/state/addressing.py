@@ -179,7 +179,9 @@ class _Address:
         is_proven = (resets > 0 and (back is None or is_announced)) or max(resets, early) >= thresholds.MIN_REFUSALS
         was_heard = evidence.raft_from(name).within(first_ns, own[0].place.time_ns) is not None
         is_brief = back is not None and back.time_ns - first_ns < thresholds.BLOCKED_NS
-        is_suspect = not was_heard and any(failure.last.time_ns >= first_ns for failure in own)
+        # A MAC address that has not changed in the capture may have been in use before it first shows.
+        is_older = receiving == self._claims[0]
+        is_suspect = not was_heard and (is_older or any(failure.last.time_ns >= first_ns for failure in own))
         # A refusal from the other MAC address says nothing about the server, however soon that is reached again.
         if (is_brief and own[0].kind != "refused") or not (is_proven or is_suspect):
             return None
