@@ -3,11 +3,13 @@
 import pytest
 
 from raft_dissect.api import analyze
-from raft_dissect.values.host import PeerHistory
+from raft_dissect.values.host import PROBE_MSS, PeerHistory
 from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, THREE, host, write_inspected
 from tests.support.build.notices import ONE, TWO, icmp
-from tests.support.build.packets import MILLISECOND, START, SYN, Address, capture, ipv4, tcp
+from tests.support.build.packets import MILLISECOND, START, SYN, Address, Connection, capture, ethernet, ipv4, tcp
 from tests.support.build.scripts import address
+from tests.support.build.tcp_fields import sent_at
+from tests.support.build.transformations import by_time
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
@@ -115,6 +117,17 @@ def test_the_kernel_shows_a_slow_path_that_the_capture_has_not_measured(tmp_path
     found = run("health", write_inspected(tmp_path, host(2, process=process), FOLLOWING)).out
     assert ("TCP round-trip time from server node2 to server node1 is" in found) == is_named
     assert ("no fault found" in found) != is_named
+
+
+@pytest.mark.parametrize(("milliseconds", "is_named"), [(3000, True), (20, False)], ids=["queue", "former outage"])
+def test_a_prompt_response_to_a_probe_refutes_the_round_trip_time_of_the_kernel(tmp_path, milliseconds, is_named):
+    probe = Connection(Address("10.0.0.2", 40000), Address("10.0.0.1", 9001))
+    marked = tcp(probe.client, probe.server, probe.client_isn, 0, SYN, b"", b"\x02\x04" + PROBE_MSS.to_bytes(2, "big"))
+    syn, later = ethernet(ipv4("10.0.0.2", "10.0.0.1", marked)), 5000 + milliseconds
+    packets = by_time([*FOLLOWING, *sent_at((5000, syn), (later, probe.syn_ack()), (later, probe.reply(0, b"x")))])
+    process = RUNNING._replace(histories=(PeerHistory(address(1), 600_000, 1000, 0, 1500),))
+    found = run("health", write_inspected(tmp_path, host(2, probes={}, process=process), packets)).out
+    assert ("TCP round-trip time" in found) == is_named
 
 
 @pytest.mark.parametrize(

@@ -52,6 +52,12 @@ def with_filtering(view: HostView, facts: ClusterFacts, evidence: Evidence, obse
     return view._replace(attempts=attempts, probes=tuple(current))
 
 
+def probe_target(name: ServerName, facts: ClusterFacts) -> tuple[set[str], int | None]:
+    """Return the hosts and the port to which the probes of a listed member go."""
+    member = dict(facts.listed)[name]
+    return {*map(canonical, member.hosts)}, port_number(member.address)
+
+
 def _with_rejections(
     attempts: Attempts, lifted: Mapping[ServerName, Place], view: HostView, facts: ClusterFacts, evidence: Evidence
 ) -> Attempts:
@@ -67,9 +73,9 @@ def _answered_after_all(
     view: HostView, facts: ClusterFacts, observations: Observations
 ) -> Iterator[tuple[ServerName, bool]]:
     """Yield the members whose responses reached this host but not the probe, and whether the host discarded them."""
-    members, probes = dict(facts.listed), observations.probes
+    probes = observations.probes
     for name, probe in view.probes:
-        target = {*map(canonical, members[name].hosts)}, port_number(probe.address), view.place.time_ns
+        target = *probe_target(name, facts), view.place.time_ns
         if probe.outcome in ("stalled", "timeout") and (captured := probes.answered(*target)):
             yield name, captured.is_ignored
         elif probe.is_closed and (captured := probes.last_until(*target)) and captured.has_data:
@@ -130,9 +136,7 @@ def _is_complete(time_ns: int, evidence: Evidence) -> bool:
 
 
 def _has_syn(name: ServerName, first_ns: int, last_ns: int, facts: ClusterFacts, observations: Observations) -> bool:
-    member = dict(facts.listed)[name]
-    target = {*map(canonical, member.hosts)}, port_number(member.address)
-    return observations.probes.has_unanswered(*target, first_ns - IN_FLIGHT_NS, last_ns)
+    return observations.probes.has_unanswered(*probe_target(name, facts), first_ns - IN_FLIGHT_NS, last_ns)
 
 
 def _is_remote(name: ServerName, own: ServerName, evidence: Evidence) -> bool:

@@ -8,6 +8,7 @@ from raft_dissect.cluster.facts.hosts import HostView, MissingRoutes
 from raft_dissect.cluster.network.loss_rates import has_heavy_loss, may_be_own_loss
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.host_connections import with_connections
+from raft_dissect.cluster.state.host_filtering import probe_target
 from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.rosters import listed_servers
 from raft_dissect.cluster.thresholds import QUEUED_SECONDS, RECENT_NS, STABLE_NS
@@ -126,7 +127,21 @@ def _attributed(view: HostView, facts: ClusterFacts, evidence: Evidence, observa
         if probe.outcome == "responded" or (name not in unrouted and rebound.isdisjoint((name, view.server)))
         if not (probe.outcome in ("timeout", "stalled") and is_lossy and _may_be_loss(facts, view, name, evidence))
     )
-    return view._replace(probes=probes, reopened=tuple(found for found in view.reopened if found[0] not in rebound))
+    return view._replace(
+        probes=probes,
+        reopened=tuple(found for found in view.reopened if found[0] not in rebound),
+        slow_peers=tuple(
+            found for found in view.slow_peers if not _was_probed_faster(*found, view, facts, observations)
+        ),
+    )
+
+
+def _was_probed_faster(
+    name: ServerName, seconds: float, view: HostView, facts: ClusterFacts, observations: Observations
+) -> bool:
+    """Whether the latest probe refutes the kernel's round-trip time, which stays inflated after an outage."""
+    probe = observations.probes.last_until(*probe_target(name, facts), view.place.time_ns)
+    return bool(probe and probe.answered_ns and probe.answered_ns - probe.time_ns < seconds * SECOND_NS)
 
 
 def _missing_routes(facts: ClusterFacts, view: HostView) -> MissingRoutes:
