@@ -307,6 +307,7 @@ class Analysis:
             paths=paths,
             unreached=unreached,
             unresolved=self.reach.unresolved(tried),
+            from_outside=self.reach.from_outside(tried),
             end=end,
             incompatible=incompatibilities(self.servers.all(), traffic) if counted else (),
             unseen_leaders=unseen,

@@ -163,6 +163,7 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
         or _recent_election(facts)
         or awaited_handshake(facts)
         or _unanswered_attempts(facts, members)
+        or _possible_member(facts, members)
     )
 
 
@@ -184,6 +185,18 @@ def _unanswered_attempts(facts: ClusterFacts, members: Quorum) -> Step | None:
     tried = {lost.receiver for lost in lasting if lost.sender in inspected and lost.place.time_ns > since_ns}
     names = [name for name in members.voters if name in tried]
     return Step(f"connection attempts to {servers(names)} get no response", "capture for longer") if names else None
+
+
+def _possible_member(facts: ClusterFacts, members: Quorum) -> Step | None:
+    """Return the doubt about a host that keeps failing to connect. A member that is cut off sends nothing else."""
+    since_ns = (facts.end.time_ns if facts.end else 0) - STABLE_NS
+    lost = next((lost for lost in facts.from_outside if lost.last.time_ns > since_ns), None)
+    if lost is None or members.is_known:
+        return None
+    return Step(
+        f"host {lost.sender}, which may be a member, cannot connect to {server(lost.receiver)}",
+        "check the firewalls if it is one, and pass the member list with --members",
+    )
 
 
 def _of_leader(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | None:

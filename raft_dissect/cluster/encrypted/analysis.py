@@ -109,6 +109,7 @@ class EncryptedAnalysis:
             silences=tuple(sorted(self._silences(evidence), key=lambda silence: silence.place)),
             unreached=unreached,
             unresolved=self._clusters.reach.unresolved(tried),
+            from_outside=self._clusters.reach.from_outside(tried),
             backlogs=tuple(self._backlogs(leaderships, evidence)),
             end=evidence.end,
             election_timeout_seconds=self._timeout_seconds,

@@ -186,6 +186,16 @@ class Reachability:
             if failure.times >= _PERSISTENT and (sender := server_at(source, None)) and server_at(host, None) is None
         )
 
+    def from_outside(self, server_at: Callable[[str, int | None], ServerName | None]) -> tuple[Unreached, ...]:
+        """Return the persistent, unanswered SYNs at the servers' ports, from hosts that are not known as servers."""
+        return tuple(
+            failure._replace(sender=source, receiver=name)
+            for (source, host, port), kept in self._found.items()
+            for failure in kept
+            if failure.kind in ("unanswered", "rejected") and failure.times >= _PERSISTENT and not failure.ended
+            if server_at(source, None) is None and (name := server_at(host, port)) is not None
+        )
+
     def rejected_by(
         self, name: ServerName, server_at: Callable[[str, int | None], ServerName | None]
     ) -> list[Unreached]:
