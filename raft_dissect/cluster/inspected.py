@@ -13,7 +13,7 @@ from raft_dissect.cluster.state.host_doubts import with_host_doubts
 from raft_dissect.cluster.state.rosters import listed_servers
 from raft_dissect.cluster.state.writes import with_writes
 from raft_dissect.cluster.timing import timing
-from raft_dissect.util.addresses import port_number
+from raft_dissect.util.addresses import canonical, port_number
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint, Place
 
@@ -41,6 +41,12 @@ class Inspected(NamedTuple):
     observations: Observations
     unreached: Sequence[Unreached]
     """The failed attempts by address, including those of hosts that are not members."""
+
+    @property
+    def diverted_hosts(self) -> set[str]:
+        """The members' hosts that an inspected host routes to a gateway or to another interface."""
+        addresses = {address for found in self.inspections for address in found.facts.diverted}
+        return {canonical(host) for member in self.members if member.address in addresses for host in member.hosts}
 
 
 def current(

@@ -152,22 +152,35 @@ def unusual_paths(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
     """Yield the host's settings that may explain why it cannot reach some peers. A working host may have them too."""
     if view.server is None:
         return
-    failing = {*view.unrouted, *view.unacknowledging, *view.attempts.failing}
-    failing |= {found.server for found in facts.absences if found.is_current and found.kind != "down"}
-    failing |= {lost.receiver for lost in facts.unreached if lost.kind in _SILENT and lost.ended is None}
-    failing |= {name for name, probe in view.probes if probe.outcome in ("timeout", "unreachable")}
-    failing |= {name for fault in facts.link_faults if fault.ended is None for name in fault[:2]}
+    failing = _failing_peers(facts, view)
     yield from (*kernel_faults(view), *(kernel_filters(view) if failing else ()))
     if failing and view.facts.silent_gateway is not None:
         yield Step(
             f"the gateway of {server(view.server)}, {view.facts.silent_gateway}, answers no ARP or NDP request",
             "check `ip route`, and that router",
         )
+    yield from peer_routes(facts, view)
+
+
+def _failing_peers(facts: ClusterFacts, view: HostView) -> set[ServerName]:
+    failing = {*view.unrouted, *view.unacknowledging, *view.attempts.failing}
+    failing |= {found.server for found in facts.absences if found.is_current and found.kind != "down"}
+    failing |= {lost.receiver for lost in facts.unreached if lost.kind in _SILENT and lost.ended is None}
+    failing |= {name for name, probe in view.probes if probe.outcome in ("timeout", "unreachable")}
+    failing |= {name for fault in facts.link_faults if fault.ended is None for name in fault[:2]}
+    return failing
+
+
+def peer_routes(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
+    """Yield the host's unusual routes and neighbour entries for the peers that it cannot reach."""
+    if view.server is None:
+        return
+    failing = _failing_peers(facts, view)
     diverted = [name for name, member in facts.listed if member.address in view.facts.diverted]
-    if diverted and failing.issuperset(diverted):  # otherwise that interface does lead to the cluster
+    if diverted and failing.issuperset(diverted):  # otherwise that route does lead to the cluster
         yield Step(
-            f"{server(view.server)} routes packets for {servers(diverted)} to an interface without its own address",
-            "check `ip route` for an overlapping subnet, such as that of a container bridge or a VPN",
+            f"{server(view.server)} routes packets for {servers(diverted)} to a gateway or to another interface",
+            "check `ip route` for a stale route or an overlapping subnet, such as that of a container bridge or a VPN",
         )
     static = (name for name, member in facts.listed if member.address in view.facts.static_neighbours)
     if pinned := [name for name in static if name in failing]:

@@ -40,7 +40,8 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
         if hosts and all(route.ifindex in dead and not route.is_local for route in found):
             unrouted[member.address] = bool(found)
         is_routed = on_link.isdisjoint(hosts) and any(route.gateway for route in found)
-        if found and not (is_routed or any(route.is_local or route.ifindex in own_devices for route in found)):
+        is_direct = any(route.is_local or (route.ifindex in own_devices and not route.gateway) for route in found)
+        if found and not (is_routed or is_direct):
             diverted.append(member.address)
         gateways += [route.gateway for route in found if route.gateway]
     return facts._replace(

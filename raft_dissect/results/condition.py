@@ -13,7 +13,7 @@ from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.client_doubts import own_statements, stalled_clients
 from raft_dissect.diagnosis.doubts import first_doubt, misdirected, recent_pause, unexplained_delay
 from raft_dissect.diagnosis.findings import Step
-from raft_dissect.diagnosis.hints import short_uptimes, stuck_connections, unusual_paths
+from raft_dissect.diagnosis.hints import peer_routes, short_uptimes, stuck_connections, unusual_paths
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
 from raft_dissect.diagnosis.load import burdens
 from raft_dissect.diagnosis.next_step import capture_at, clues, is_stuck, just_back, next_steps, remarks, slow_path
@@ -129,8 +129,11 @@ def condition(
 
 def _with_suspects(facts: ClusterFacts, found: Condition) -> Condition:
     """Add the load and the unusual routes of the inspected hosts, if there is trouble that they may explain."""
+    if found.state == "healthy":  # a voter that this host cannot reach is soon replaced
+        routes = (step.text for view in facts.hosts for step in peer_routes(facts, view))
+        return found._replace(remarks=(*routes, *found.remarks))
     is_troubled = found.state == "degraded" or found.leader is None or found.has_doubts or facts.still_missing
-    if not (is_troubled or any(view.is_starved for view in facts.hosts)) or found.state == "healthy":
+    if not (is_troubled or any(view.is_starved for view in facts.hosts)):
         return found
     paths = [step.text for view in facts.hosts for step in unusual_paths(facts, view)]
     paths = [text for text in paths if text not in found.remarks]

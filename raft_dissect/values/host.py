@@ -264,7 +264,7 @@ class HostFacts(NamedTuple):
     diverted: tuple[str, ...] = ()
     """The addresses of the members that the host sends to on a link that lacks the address of `own`.
 
-    A route through a gateway counts only for a member that is also a neighbour.
+    A route through a gateway counts on any link, but only for a member that is also a neighbour.
     """
     static_neighbours: tuple[str, ...] = ()
     """The addresses of the members for which the host has a permanent ARP or IPv6 neighbour entry."""

@@ -513,6 +513,14 @@ def test_an_unusual_path_is_mentioned_only_if_its_peer_cannot_be_reached(capture
     assert words not in line(2)
 
 
+def test_a_healthy_leader_names_its_unusual_path_to_a_spare_that_it_cannot_reach(capture):
+    process = RUNNING._replace(unacknowledging=("10.0.0.4",))
+    facts = host(1, (*THREE, "spare"), process=process, static_neighbours=(address(4),))
+    found = run("health", capture(facts, LEADING)).out
+    assert found.startswith("healthy: ")
+    assert "server node1 has a static neighbour entry for server node4" in found
+
+
 def test_a_member_without_a_leader_names_its_own_unusual_path_first(capture):
     facts = host(2, probes={1: "timeout"}, static_neighbours=(address(1),))
     assert run("health", capture(facts)).out.startswith("unknown: server node2 has a static neighbour entry for")

@@ -334,6 +334,13 @@ def test_earlier_probes_that_never_left_the_host_are_no_restart_of_a_peer():
     assert line("brief-syn-rule.probed").startswith("unknown: server fd77::1 could not connect to servers")
 
 
+def test_a_stale_route_through_another_member_is_no_conflict_over_the_address_of_the_leader():
+    """10.77.0.1 routes the packets for its leader through 10.77.0.2, which does not forward them."""
+    found = line("stale-route")
+    assert found.startswith("unknown: server 10.77.0.1 routes packets for server 10.77.0.3 to a gateway")
+    assert "which host has that address" not in found
+
+
 def test_own_resets_do_not_implicate_the_address_of_a_peer_whose_later_packets_were_dropped():
     """The outbound rule is at 10.77.0.1."""
     found = line("outbound-resets-with-drops")

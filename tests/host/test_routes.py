@@ -113,7 +113,8 @@ def test_a_gateway_that_does_not_resolve_is_noticed(addressing, form, peer):
         assert run(*inspect) == network.ip(9)
 
 
-def test_a_neighbour_that_is_routed_through_the_gateway_of_a_vpn_is_diverted():
+@pytest.mark.parametrize("gateway", ["192.0.2.1", "10.77.0.9"], ids=["of a VPN", "on the same link"])
+def test_a_neighbour_that_is_routed_through_a_gateway_is_diverted(gateway):
     with Network() as network:
         network.add(1)
 
@@ -123,7 +124,7 @@ def test_a_neighbour_that_is_routed_through_the_gateway_of_a_vpn_is_diverted():
         inspect = sys.executable, "-c", _UNUSUAL, *(f"{network.ip(host)}:9000" for host in (1, 2, 3))
         run("ip", "link", "add", "tun0", "up", "type", "bridge")
         run("ip", "address", "add", "192.0.2.2/24", "dev", "tun0")
-        run("ip", "route", "add", network.ip(2), "via", "192.0.2.1")
+        run("ip", "route", "add", network.ip(2), "via", gateway)
         assert run(*inspect) == "[] [] []"  # it may be at another site
         run("ip", "neigh", "add", network.ip(2), "lladdr", "02:00:00:00:00:99", "dev", "eth0", "nud", "stale")
         assert run(*inspect) == "[2] [] []"

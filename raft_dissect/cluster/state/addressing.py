@@ -18,7 +18,7 @@ from raft_dissect.cluster.state.moves import moves
 from raft_dissect.util.addresses import is_link_local, is_literal, split
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Container, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
@@ -30,14 +30,17 @@ _MIN_CHANGES = 2
 _LOST = ("unanswered", "unacknowledged", "unresolved", "unreachable")
 
 
-def rebindings(facts: ClusterFacts, evidence: Evidence) -> tuple[Rebinding, ...]:
-    """Return the periods in which a server's address was or may have been taken by another host, or abandoned."""
+def rebindings(facts: ClusterFacts, evidence: Evidence, diverted: Container[str]) -> tuple[Rebinding, ...]:
+    """Return the periods in which a server's address was or may have been taken by another host, or abandoned.
+
+    An inspected host does not send directly to the `diverted` hosts, so its frames do not show who holds them.
+    """
     found = []
     ends = (name for failure in facts.unreached for name in (failure.receiver, failure.sender))
     for name in dict.fromkeys((*(server.name for server in facts.servers), *ends)):
         for host in sorted(filter(is_literal, evidence.hosts(name))):
             address = _Address(name, host, facts, evidence)
-            found += [address.taken(), address.abandoned() or address.replaced()]
+            found += [None if host in diverted else address.taken(), address.abandoned() or address.replaced()]
     for server, lost, is_proven in sorted(moves(facts, evidence), key=lambda move: not move.is_proven):
         host = split(lost.address)[0]
         if is_proven or not any(other and other.host == host and not other.is_over for other in found):

@@ -41,7 +41,8 @@ def concluded(
     recent_ns = 0 if since_ns is None else since_ns - thresholds.RECENT_NS
     if facts.unresolved:
         facts = with_sought_members(facts, evidence)
-    facts = with_rosters(facts._replace(rebindings=rebindings(facts, evidence)), evidence)
+    diverted = () if inspected is None else inspected.diverted_hosts
+    facts = with_rosters(facts._replace(rebindings=rebindings(facts, evidence, diverted)), evidence)
     if inspected is not None:
         facts = with_inspected_roster(facts, evidence.directory, inspected)
         facts = facts._replace(hosts=host_views(facts, evidence, inspected), confirmed=True)
