@@ -167,6 +167,7 @@ class _Address:
         if pair is None:
             return None
         (sending, receiving), first_ns = pair, max(pair).place.time_ns
+        # The second MAC address may have been in use before the capture first shows it.
         own = [failure for failure in self._failures if failure.last.time_ns >= first_ns - thresholds.RETRY_NS]
         if not own or self._has_exited(first_ns):
             return None
@@ -182,11 +183,8 @@ class _Address:
         is_proven = (resets > 0 and (back is None or is_announced)) or max(resets, early) >= thresholds.MIN_REFUSALS
         was_heard = evidence.raft_from(name).within(first_ns, own[0].place.time_ns) is not None
         is_brief = back is not None and back.time_ns - first_ns < thresholds.BLOCKED_NS
-        # A MAC address that has not changed in the capture may have been in use before it first shows.
-        is_older = receiving == self._claims[0]
-        is_suspect = not was_heard and (is_older or any(failure.last.time_ns >= first_ns for failure in own))
         # A refusal from the other MAC address says nothing about the server, however soon that is reached again.
-        if (is_brief and own[0].kind != "refused") or not (is_proven or is_suspect):
+        if (is_brief and own[0].kind != "refused") or (was_heard and not is_proven):
             return None
         # Each peer has its own neighbour table, so the conflict lasts until the server reaches all of them.
         is_over = all(lost.last.time_ns <= period[1] + thresholds.RETRY_NS for lost in timeouts)
