@@ -191,7 +191,7 @@ KINDS: dict[str, Kind] = {
         topics=("statements",),
         from_silence=True,
         subject="writes",
-        headline="a statement blocks the leader",
+        headline="a statement blocks the server that executes it",
     ),
     "writes_failing": Kind(
         "clients' writes keep failing because of the storage, or because they go to a server that is not the leader",

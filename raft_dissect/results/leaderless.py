@@ -74,6 +74,9 @@ def leader_pause(facts: ClusterFacts, least_ns: int) -> str:
 
 def _own_symptom(facts: ClusterFacts, view: HostView, steps: Sequence[Step]) -> Step | None:
     """Describe what an inspected server lacks. A known fault says more about missing data."""
+    if view.server is not None and view.is_loop_blocked and voters_of(facts) == [view.server]:
+        fault = f"{server(view.server)} is the only voter, and its database thread accepts no connection"
+        return Step(fault, "check its log, its disk and its load")
     return (None if steps else _undelivered(view)) or _left_out(facts, view) or _unconnected(facts, view)
 
 

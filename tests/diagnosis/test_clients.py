@@ -15,7 +15,7 @@ from tests.support.build.packets import Connection
 from tests.support.build.workloads import LOCKED, Client, failure, heartbeats, result
 from tests.support.drive.command import run
 from tests.support.drive.scrapes import of_file
-from tests.support.paths import SITUATIONS
+from tests.support.paths import SITUATIONS, TEST_DATA
 
 if TYPE_CHECKING:
     from raft_dissect.diagnosis import Finding
@@ -103,6 +103,21 @@ def test_the_statement_that_cost_the_leadership_is_the_root_cause() -> None:
     assert all(word in first.text for word in ("client 10.66.0.12:51940", "8.17 s", "DELETE FROM old"))
     assert {"no_leader", "silent_follower"} <= {effect.kind for effect in first.effects}
     assert first.ended is not None
+
+
+def test_a_statement_that_is_still_running_is_named() -> None:
+    """A recursive query keeps the former leader, fd77::3, busy beyond the end of the check."""
+    findings = api.analyze(TEST_DATA / "services" / "long-statement.leader.pcapng.xz").findings
+    (finding,) = (found for found in findings if found.kind == "blocking_statement")
+    assert finding.ended is None
+    assert "DELETE FROM lease WHERE renewed IN (WITH RECURSIVE" in finding.text
+
+
+def test_an_only_member_in_a_long_statement_suspects_neither_other_members_nor_the_network() -> None:
+    found = run("health", str(TEST_DATA / "services" / "long-statement.sole-voter.pcapng.xz")).out
+    assert "is the only voter, and its database thread accepts no connection" in found
+    assert "check for expensive statements" in found
+    assert [words for words in ("the others", "network") if words in found] == []
 
 
 def test_an_encrypted_stall_names_what_would_show_the_statement() -> None:
@@ -254,6 +269,15 @@ def test_a_lock_ends_with_its_transaction(how: str) -> None:
     ended = holder().close(15_000) if how == "close" else holder().execute(15_000, how)
     (finding,), health = diagnosed(heartbeats(END), ended, refused(15_000))
     assert (finding.severity, finding.ended is not None, health.state) == ("warning", True, "healthy")
+
+
+@pytest.mark.parametrize("is_queued", [False, True], ids=["refused", "queued"])
+def test_a_lock_ends_with_the_leadership_of_its_server(is_queued: bool) -> None:
+    """Server 2 hands over after 12 s, which rolls back its transactions. The holder's connection stays open."""
+    after = heartbeats(END, since_ms=12_200, term=2, leader=FOLLOWERS[0], followers=(LEADER, FOLLOWERS[1]))
+    writer = Client(B).execute(1000, INSERT, None) if is_queued else refused(12_000)
+    findings, _ = diagnosed(heartbeats(12_000), after, holder(), writer)
+    assert [bool(found.ended) for found in findings if found.kind == "locked_database"] == [True] * (not is_queued)
 
 
 def test_a_request_on_a_connection_that_was_replaced_is_no_longer_waiting() -> None:

@@ -183,6 +183,12 @@ class HostView(NamedTuple):
         return self.facts.is_paused
 
     @property
+    def is_loop_blocked(self) -> bool:
+        """Whether dqlite's thread accepts no local connection, although it has descriptors and is not starting."""
+        process = self.facts.process
+        return process is not None and process.is_loop_blocked and not (process.is_out_of_files or self.young_seconds)
+
+    @property
     def recent_processes(self) -> tuple[ServerProcess, ...]:
         """The states of the local process in the last few seconds. One good sample does not end a doubt."""
         return tuple(facts.process for facts in (*self.earlier, self.facts) if facts.process is not None)

@@ -41,8 +41,8 @@ Attempt = Literal[
 - `host`: it sent packets; or it ignored retransmissions and neighbour requests.
 - `link`: the requests were delivered; or segments were lost while the host was up.
 - `port`: a SYN was answered with RST; or the connections of a working server were all reset, and none was closed.
-- `process`: it sent payload; it left its socket unread; it closed all its connections; a trace or its host shows that
-  it has exited; or its host shows that it is stopped or frozen.
+- `process`: it sent payload; it left its socket unread, or its local clients waiting; it closed all its connections; a
+  trace or its host shows that it has exited; or its host shows that it is stopped or frozen.
 - `raft`: it sent other Raft messages; or it left requests without a response.
 - `observer answered`: other hosts reached the observer, so a response would have reached it too.
 - `observer unreachable`: its own host shows that no peer can connect to it, or that its paths to several are slow.

@@ -178,14 +178,10 @@ def is_blocked(facts: ClusterFacts, view: HostView) -> bool:
 
 
 def is_hung(facts: ClusterFacts, view: HostView) -> bool:
-    """Whether a server's event loop is blocked, and has owed Raft messages for longer than a statement usually takes.
-
-    A process that lacks descriptors cannot accept either, and one that has just started may be loading its log.
-    """
-    process = view.facts.process
-    if view.server is None or process is None or not process.is_loop_blocked or process.is_out_of_files:
+    """Whether a server's event loop is blocked, and has owed Raft messages for longer than most statements take."""
+    if view.server is None or not view.is_loop_blocked:
         return False
-    is_due = view.young_seconds is None and view.place.time_ns - view.first.time_ns >= facts.timing.hung_ns
+    is_due = view.place.time_ns - view.first.time_ns >= facts.timing.hung_ns
     return is_due and facts.last_seen(view.server) is None and not (view.is_spare or view.is_sole_voter)
 
 
@@ -210,6 +206,7 @@ def sole_leader(facts: ClusterFacts, view: HostView) -> ServerName | None:
     refusals = (lost for lost in facts.unreached if lost.kind == "refused")
     stopped = (lost.receiver for lost in refusals if lost.last > (facts.last_seen(lost.receiver) or view.place))
     missing = {*facts.still_missing, *view.unrouted, *view.unacknowledging, *failed, *stopped}
+    missing -= {view.server} if view.is_loop_blocked else set()  # nobody can replace it during a long statement
     replicas = [name for name, member in facts.listed if member.role != "spare" and name not in missing]
     if len(voters) != 1 or replicas != voters:
         return None

@@ -263,6 +263,8 @@ class Observers:
         name = episode.server
         if episode.ended is not None or episode.attempts & STOPPED:
             return None
+        if any(view.server == name and view.is_loop_blocked and view.place >= episode.begun for view in self._hosts):
+            return episode._replace(evidence="silence").observing("process unanswered", "observer answered")
         at_fault = self._unreachable | self._delayed if episode.evidence == "campaign" else self._unreachable
         if at_fault - {name} or (name not in self._outages and self._has_exited(episode)):
             return episode._replace(attempts=episode.attempts - {"observer answered"} | {"observer unreachable"})
