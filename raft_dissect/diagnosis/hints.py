@@ -36,6 +36,7 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     is_leader = facts.current_leader is not None and facts.current_leader.leader == view.server
     if is_leader:
         yield from _former_members(view, view.server, process)
+        yield from _past_waits(facts)
     yield from kernel_faults(view)
     yield from stuck_connections(view, named)
     yield from _aborted_handshakes(view, view.server, named)
@@ -59,6 +60,15 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     is_unseen = [found.leader for found in facts.leaders] == [view.server] and not facts.elections and not named
     if is_unseen and view.has_new_term:
         yield Step(f"{name} entered term {view.facts.term} only {duration(view.facts.term_seconds or 1)} ago", "")
+
+
+def _past_waits(facts: ClusterFacts) -> Iterator[Step]:
+    """Describe the statements that were slow earlier in a check. They may belong to a periodic job."""
+    if len(facts.long_waits) > 1 and not (facts.write_doubt or facts.absences):
+        yield Step(
+            f"{len(facts.long_waits)} statements waited for up to {duration(max(facts.long_waits))} during the check",
+            "find them with `sql --top`, in a capture from `health --write`",
+        )
 
 
 def _former_members(view: HostView, name: ServerName, process: ServerProcess) -> Iterator[Step]:

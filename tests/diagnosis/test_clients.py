@@ -120,6 +120,13 @@ def test_an_only_member_in_a_long_statement_suspects_neither_other_members_nor_t
     assert [words for words in ("the others", "network") if words in found] == []
 
 
+def test_slow_statements_that_ended_during_a_check_stay_reported() -> None:
+    """A query of two to four seconds ran every three seconds, until about 15 s before the end."""
+    found = run("health", str(TEST_DATA / "services" / "slow-statements-over.pcapng.xz")).out
+    assert found.startswith("healthy: ")
+    assert "statements waited for up to 3." in found
+
+
 def test_an_encrypted_stall_names_what_would_show_the_statement() -> None:
     first = api.analyze(CLIENTS / "slow-statement.wire.pcap.xz").findings[0]
     assert "hung" in first.text

@@ -121,6 +121,8 @@ class ClusterFacts(NamedTuple):
     unreadable_configuration: tuple[int, Place] | None = None
     """The highest log index with a configuration that could not be read, and its packet."""
     commit_stalls: tuple[CommitStall, ...] = ()
+    long_waits: tuple[float, ...] = ()
+    """The seconds of each long wait for a statement in the current term, during a check of the hosts."""
     from_outside: tuple[Unreached, ...] = ()
     """Repeated, failed attempts to connect to a server, from hosts that are not known to be members."""
 

@@ -37,7 +37,10 @@ _SNAPSHOT_SHARE = 0.05
 
 
 def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
-    """Add a `write_doubt` if an inspected follower is slow, writes stall or do not take place, or links are lossy."""
+    """Add a `write_doubt` if an inspected follower is slow, writes stall or do not take place, or links are lossy.
+
+    Also set `long_waits`, which outlast the doubt that they have raised.
+    """
     if facts.current_leader is None:
         return facts
     leader = facts.current_leader.leader
@@ -65,7 +68,10 @@ def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
         _single_wait(facts.current_leader, facts, evidence),
         *(_busy(view, evidence) for view in facts.hosts),
     )
-    return facts._replace(write_doubt=next(filter(None, doubts), None))
+    since_ns = facts.current_leader.first.time_ns
+    waits = (last - first for first, last in _statement_waits(leader, evidence) if first >= since_ns)
+    long_waits = tuple(wait_ns / 1e9 for wait_ns in waits if wait_ns >= LONG_NS)
+    return facts._replace(write_doubt=next(filter(None, doubts), None), long_waits=long_waits)
 
 
 def _single_wait(leadership: Leadership, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
