@@ -8,6 +8,11 @@ import pytest
 
 from raft_dissect import analyze
 from tests.drills.stored import diagnosed
+from tests.support.build.absences import facts
+from tests.support.build.heartbeats import heartbeats
+from tests.support.build.packets import Address, Connection
+from tests.support.build.tcp_fields import sent_at
+from tests.support.build.transformations import by_time, numbered
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
@@ -179,3 +184,30 @@ def test_without_a_member_list_a_leader_mentions_an_address_that_it_cannot_resol
 def test_a_stall_on_the_observers_lossy_link_does_not_cut_off_its_leader():
     """10.77.0.3 loses packets at random. The leader's connection to it takes 9 s, before the loss is measurable."""
     assert missing_at_any_time("stall-before-loss.wire.pcap.xz") == []
+
+
+def test_a_follower_whose_vote_requests_only_its_leader_ignores_suspects_itself_first():
+    """Server 1 keeps serving a client on the host of server 2, so it is not missing."""
+    script, client = heartbeats(5), Connection(Address("10.0.0.2", 50000), Address("10.0.0.1", 9001))
+    for time in range(9000, 40_000, 4000):
+        script.at(time).request_vote(2, 1, 3, pre=1).request_vote(2, 3, 3, pre=1).vote(3, 2, 2, 0, pre=1)
+    frames = [(0, frame) for frame in client.opening()]
+    for offset, time in zip(range(0, 632, 8), range(500, 40_000, 500), strict=True):
+        frames += [
+            (time, client.data(offset, bytes(8))),
+            (time + 1, client.reply(offset, bytes(8), received=offset + 8)),
+        ]
+    (finding,) = analyze(numbered(by_time([*script.packets(), *sent_at(*frames)])), ports=[9001]).findings
+    assert (finding.kind, finding.servers) == ("peers_down", (2, 1))
+
+
+@pytest.mark.parametrize(("elected_ms", "is_cleared"), [(9500, True), (30_000, False)], ids=["at once", "much later"])
+def test_only_a_prompt_election_shows_that_the_observer_was_not_alone_in_losing_its_leader(elected_ms, is_cleared):
+    script = heartbeats(5)
+    for time in range(8000, elected_ms, 4000):
+        script.at(time).request_vote(2, 1, 3, pre=1).request_vote(2, 3, 3, pre=1)
+    script.at(elected_ms).request_vote(3, 2, 3).vote(2, 3, 3, 1)
+    for time in range(elected_ms + 10, elected_ms + 900, 400):
+        script.at(time).append(3, 2, 3, (1, 1)).result(2, 3, 3, 1)
+    found = facts(script)
+    assert [absence.evidence != "isolated" for absence in found.absences if absence.server == 1] == [is_cleared]
