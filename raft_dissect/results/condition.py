@@ -129,7 +129,7 @@ def condition(
 
 def _with_suspects(facts: ClusterFacts, found: Condition) -> Condition:
     """Add the load and the unusual routes of the inspected hosts, if there is trouble that they may explain."""
-    if found.state == "healthy":  # a voter that this host cannot reach is soon replaced
+    if found.state == "healthy":  # the voter that this host cannot reach may have been replaced by now
         routes = (step.text for view in facts.hosts for step in peer_routes(facts, view))
         return found._replace(remarks=(*routes, *found.remarks))
     is_troubled = found.state == "degraded" or found.leader is None or found.has_doubts or facts.still_missing

@@ -185,8 +185,8 @@ class HostView(NamedTuple):
     @property
     def is_loop_blocked(self) -> bool:
         """Whether dqlite's thread accepts no local connection, although it has descriptors and is not starting."""
-        process = self.facts.process
-        return process is not None and process.is_loop_blocked and not (process.is_out_of_files or self.young_seconds)
+        process, is_settled = self.facts.process, self.young_seconds is None
+        return is_settled and process is not None and process.is_loop_blocked and not process.is_out_of_files
 
     @property
     def recent_processes(self) -> tuple[ServerProcess, ...]:
