@@ -148,6 +148,8 @@ def probed_quorum(facts: ClusterFacts, view: HostView, members: Quorum) -> Step 
     if view.facts.is_reconfigured:
         return None  # the others have voters of their own
     voters = {*voters_of(facts)}  # a joining server knows no roles
+    if voters == {view.server} and view.is_loop_blocked:
+        return None  # no voter is missing, and "lost" would suggest a forced recovery
     if not view.is_stopped:
         failed = {name for name, probe in view.probes if probe.outcome in ("refused", "stalled")}
         failed |= {absence.server for absence in facts.absences if absence.kind == "hung" and absence.is_current}

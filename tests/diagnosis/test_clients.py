@@ -113,11 +113,11 @@ def test_a_statement_that_is_still_running_is_named() -> None:
     assert "DELETE FROM lease WHERE renewed IN (WITH RECURSIVE" in finding.text
 
 
-def test_an_only_member_in_a_long_statement_suspects_neither_other_members_nor_the_network() -> None:
+def test_an_only_member_in_a_long_statement_suspects_no_other_member_network_or_lost_quorum() -> None:
     found = run("health", str(TEST_DATA / "services" / "long-statement.sole-voter.pcapng.xz")).out
     assert "is the only voter, and its database thread accepts no connection" in found
     assert "check for expensive statements" in found
-    assert [words for words in ("the others", "network") if words in found] == []
+    assert [words for words in ("the others", "network", "quorum") if words in found] == []
 
 
 def test_slow_statements_that_ended_during_a_check_stay_reported() -> None:
