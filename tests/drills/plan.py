@@ -12,6 +12,8 @@ from tests.drills.truth import Surroundings
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from tests.support.rig.network import Addressing
+
 _Card = TypeVar("_Card")
 
 PRODUCTS = ("go-tls", "go-clear", "lxd", "incus")
@@ -169,6 +171,14 @@ def vary(plan: Plan) -> Plan:
         lead_seconds=plan.lead_seconds + 2 * surroundings.heartbeat_seconds,
         surroundings=surroundings,
     )
+
+
+def in_subnets(plan: Plan) -> Plan:
+    """Put each member into a subnet of its own. Situations need one link, so those plans stay as they are."""
+    if plan.routing or plan.scenario in SITUATIONS:
+        return plan
+    addressing: Addressing = "subnets-ipv6" if plan.surroundings.addressing.endswith("ipv6") else "subnets-ipv4"
+    return replace(plan, surroundings=replace(plan.surroundings, addressing=addressing))
 
 
 def _fewest_members(plan: Plan) -> int:

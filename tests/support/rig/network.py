@@ -14,6 +14,7 @@ from array import array
 from contextlib import ExitStack
 from fcntl import ioctl
 from functools import partial
+from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -34,10 +35,11 @@ CLONE_NEWNET = 0x40000000
 SIOCETHTOOL = 0x8946
 ETHTOOL_SET_TX_CHECKSUM = 0x17
 
-Addressing = Literal["ipv4", "ipv6", "names-ipv4", "names-ipv6"]
-"""How servers address each other: by IP address, or by a DNS name that resolves to one."""
+Addressing = Literal["ipv4", "ipv6", "names-ipv4", "names-ipv6", "subnets-ipv4", "subnets-ipv6"]
+"""How servers address each other: by IP address, by a DNS name that resolves to one, or through a router."""
 
 _MAX_HOST = 200
+_HUB_NUMBER = 254
 _numbers = itertools.count(1)
 
 
@@ -46,7 +48,7 @@ class Network:
 
     Each is a network namespace with the interface `eth0`. The other ends, `port(1)`, `port(2)` and so on, are in the
     namespace `hub`, as ports of the bridge `br0` or of a `Switch`. Host 0 is the hub itself, which has its own address
-    if there is a bridge.
+    if there is a bridge. With `subnets` addressing, each host has a bridge and a subnet of its own, and the hub routes.
     """
 
     def __init__(self, *, switched: bool = False, seed: int = 0, addressing: Addressing = "ipv4") -> None:
@@ -54,6 +56,7 @@ class Network:
         self.version = 6 if addressing.endswith("ipv6") else 4
         """The IP version that the servers use. Every host has an address of both."""
         self._has_names = addressing.startswith("names")
+        self._has_subnets = addressing.startswith("subnets")
         self._prefix = f"raft-{os.getpid()}-{next(_numbers)}"
         self.hub = f"{self._prefix}-hub"
         """The name of the namespace through which all packets pass."""
@@ -101,10 +104,13 @@ class Network:
 
     def ip(self, host: int, version: int | None = None) -> str:
         """The address of a host; by default the one that its server uses."""
-        number = host or 254
         if host in self._routers:
             return f"10.78.{host}.{host}"
-        return f"10.77.0.{number}" if (version or self.version) == 4 else f"fd77::{number:x}"
+        return self._address(host if self._has_subnets else 0, host or _HUB_NUMBER, version or self.version)
+
+    @staticmethod
+    def _address(subnet: int, number: int, version: int) -> str:
+        return str(ip_address(f"10.77.{subnet}.{number}" if version == 4 else f"fd77:{subnet:x}::{number:x}"))
 
     def dns_name(self, host: int) -> str | None:
         """The name by which a host is addressed; None in a network without names."""
@@ -125,15 +131,16 @@ class Network:
         namespace, port = self.namespace(host), self.port(host)
         self._make(namespace, self._undo)
         edge = f"name {EDGE} address {self.mac(host)} netns {namespace}"
-        self._ip(
-            self.hub, [f"link add {port} type veth peer {edge}", *self._joined(port, BRIDGE), f"link set {port} up"]
-        )
+        routes = self._make_subnet(host) if self._has_subnets else []
+        joined = self._joined(port, self._bridge(host))
+        self._ip(self.hub, [f"link add {port} type veth peer {edge}", *joined, f"link set {port} up"])
         self._ip(
             namespace,
             [
                 f"address add {self.ip(host, 4)}/24 dev {EDGE}",
                 f"address add {self.ip(host, 6)}/64 dev {EDGE} nodad",
                 f"link set {EDGE} up",
+                *routes,
             ],
         )
         if self.switch is not None:
@@ -243,7 +250,7 @@ class Network:
             self._ip(self.hub, [f"link set {self.port(host)} up" for host in self._hosts])
             return
         joined = [host for host in self._hosts if host not in self._routers]
-        lines = [line for host in joined for line in self._joined(self.port(host), BRIDGE)]
+        lines = [line for host in joined for line in self._joined(self.port(host), self._bridge(host))]
         self._ip(self.hub, lines + [f"link set {self.port(host)} up" for host in joined])
         if has_iptables():
             for host in self._hosts:
@@ -270,15 +277,17 @@ class Network:
         (folder / "resolv.conf").write_text("nameserver 127.0.0.1\n")
 
     def _make_bridges(self) -> None:
-        lines = []
-        for name in (BRIDGE, ASIDE):
-            lines += [
-                f"link add {name} type bridge stp_state 0 forward_delay 0 mcast_snooping 0",
-                f"link set {name} up",
-            ]
-        lines.append(f"address add {self.ip(0, 4)}/24 dev {BRIDGE}")
-        lines.append(f"address add {self.ip(0, 6)}/64 dev {BRIDGE} nodad")
-        self._ip(self.hub, lines)
+        self._ip(self.hub, [*_new_bridge(BRIDGE, self.ip(0, 4), self.ip(0, 6)), *_new_bridge(ASIDE)])
+
+    def _make_subnet(self, host: int) -> list[str]:
+        """Make the hub a host's gateway, and return the commands that add the host's routes to the other subnets."""
+        ipv4, ipv6 = (self._address(host, _HUB_NUMBER, version) for version in (4, 6))
+        self._ip(self.hub, _new_bridge(self._bridge(host), ipv4, ipv6))
+        self._run(0, "sh", "-c", "cd /proc/sys/net; echo 1 > ipv4/ip_forward; echo 1 > ipv6/conf/all/forwarding")
+        return [f"route add 10.77.0.0/16 via {ipv4}", f"route add fd77::/16 via {ipv6}"]
+
+    def _bridge(self, host: int) -> str:
+        return f"subnet{host}" if self._has_subnets else BRIDGE
 
     def _joined(self, port: str, bridge: str) -> list[str]:
         return [] if self.switch is not None else [f"link set {port} master {bridge}"]
@@ -289,6 +298,13 @@ class Network:
 
     def _run(self, host: int, *command: str) -> None:
         _run(*self.command(host), *command)
+
+
+def _new_bridge(name: str, *addresses: str) -> list[str]:
+    lines = [f"link add {name} type bridge stp_state 0 forward_delay 0 mcast_snooping 0", f"link set {name} up"]
+    return lines + [
+        f"address add {ip}/64 dev {name} nodad" if ":" in ip else f"address add {ip}/24 dev {name}" for ip in addresses
+    ]
 
 
 def in_namespace(namespace: str, *arguments: Any) -> socket.socket:
