@@ -7,18 +7,22 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.state.hosts import voters_of
 from raft_dissect.cluster.thresholds import HANDSHAKE_NS
 from raft_dissect.diagnosis.findings import Step
+from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.words import servers
 from raft_dissect.observed.client_activity import LONG_NS
 from raft_dissect.util.units import duration
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from raft_dissect.cluster.facts import ClusterFacts
     from raft_dissect.cluster.facts.hosts import HostView
+    from raft_dissect.diagnosis.findings import Finding
 
 
 def stalled_clients(facts: ClusterFacts) -> Step | None:
-    """Return the doubt about a check without a write while a non-voter is silent. Watching longer does not settle it.
+    """Return the doubt about a check without a write while a member is silent. Watching longer does not settle it.
 
     go-dqlite 1.11 tries the members in turn to find the leader. It skips a stopped one, but waits for a silent one.
     A sole voter is tried first.
@@ -34,6 +38,16 @@ def stalled_clients(facts: ClusterFacts) -> Step | None:
         f"no recent client write was seen, and clients that seek the leader may be waiting for {names}",
         f"if writes fail, repair {names} first",
     )
+
+
+def impact_on_clients(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
+    """Return that doubt as a remark on a known fault, unless something else shows how writes fare.
+
+    LXD and Incus, whose members have names, may write only every 10 s. The age of their log shows a stall instead.
+    """
+    is_known = facts.write_doubt or any(KINDS[finding.kind].subject == "writes" for finding in findings)
+    doubt = None if is_known or any(member.name for _, member in facts.listed) else stalled_clients(facts)
+    return [doubt.fault] if doubt else []
 
 
 def own_statements(view: HostView) -> str | None:

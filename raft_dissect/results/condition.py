@@ -10,7 +10,7 @@ from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
-from raft_dissect.diagnosis.client_doubts import own_statements, stalled_clients
+from raft_dissect.diagnosis.client_doubts import impact_on_clients, own_statements, stalled_clients
 from raft_dissect.diagnosis.doubts import first_doubt, misdirected, recent_pause, unexplained_delay
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import peer_routes, short_uptimes, stuck_connections, unusual_paths
@@ -263,7 +263,7 @@ def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool
         steps = *slow_path(facts, findings), unexplained_delay(facts, findings), unaccounted_members(facts), *returned
         own = *_just_over(facts, findings), *(misdirected(facts, view) for view in facts.hosts)
         texts = [step.text for step in (*steps, *own) if step]
-        return [*_slow_followers(facts, findings), *texts]
+        return [*_slow_followers(facts, findings), *texts, *impact_on_clients(facts, findings)]
     return [
         *_slow_followers(facts, findings),
         *clues(facts, findings),

@@ -150,6 +150,8 @@ def probed_quorum(facts: ClusterFacts, view: HostView, members: Quorum) -> Step 
     voters = {*voters_of(facts)}  # a joining server knows no roles
     if voters == {view.server} and view.is_loop_blocked:
         return None  # no voter is missing, and "lost" would suggest a forced recovery
+    if len(voters) == 1 and voters <= {*view.unanswering}:
+        return Step(f"{servers([*voters])} is the only known voter, so writes probably wait for it", "")
     if not view.is_stopped:
         failed = {name for name, probe in view.probes if probe.outcome in ("refused", "stalled")}
         failed |= {absence.server for absence in facts.absences if absence.kind == "hung" and absence.is_current}

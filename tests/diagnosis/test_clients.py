@@ -458,3 +458,23 @@ def test_a_failure_with_an_earlier_timestamp_does_not_lengthen_a_brief_lock() ->
         for packet in packets
     ]
     assert {finding.severity for finding in api.analyze(packets).findings} <= {"note"}
+
+
+def test_a_spare_suggests_no_lost_quorum_while_the_only_voter_executes_a_statement() -> None:
+    found = run("health", str(TEST_DATA / "services" / "long-statement.spare.pcapng.xz")).out
+    assert "server fd77::2 is the only known voter, so writes probably wait for it" in found
+    assert "quorum" not in found
+
+
+def test_a_degraded_cluster_without_writes_says_which_server_its_clients_may_wait_for() -> None:
+    """The former leader was unplugged 20 s ago. The others have elected a leader, but all their writes fail."""
+    found = run("health", str(TEST_DATA / "services" / "clients-await-former-leader.pcapng.xz")).out
+    assert found.startswith("degraded: ")
+    assert "clients that seek the leader may be waiting for server fd77::1" in found
+
+
+@pytest.mark.parametrize("name", ["named-member-unplugged", "holder-switched-off.probe"], ids=["idle LXD", "failures"])
+def test_waiting_clients_are_not_suggested_if_silence_is_normal_or_their_writes_are_seen_to_fail(name) -> None:
+    found = run("health", str(TEST_DATA / "services" / f"{name}.pcapng.xz")).out
+    assert found.startswith("degraded: ")
+    assert "may be waiting" not in found
