@@ -203,7 +203,14 @@ def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
 
 
 def _open_the_port(faults: Sequence[LinkFault]) -> Advice:
-    return Advice(f"open the port of {server(faults[0].receiver)} in the firewall on its host, or on the path to it")
+    where = f"at {listed(hosts)}" if (hosts := middleboxes(faults)) else "on its host, or on the path to it"
+    return Advice(f"open the port of {server(faults[0].receiver)} in the firewall {where}")
+
+
+def middleboxes(faults: Iterable[LinkFault]) -> list[str]:
+    """Return the hosts on the path that reject traffic; none if another firewall may be involved too."""
+    hosts = {fault.middlebox for fault in faults}
+    return [] if None in hosts else sorted(filter(None, hosts))
 
 
 def _rejected(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:

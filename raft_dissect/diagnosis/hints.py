@@ -164,7 +164,7 @@ def unusual_paths(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
         return
     failing = _failing_peers(facts, view)
     yield from (*kernel_faults(view), *(kernel_filters(view) if failing else ()))
-    if failing and view.facts.silent_gateway is not None:
+    if failing and view.facts.silent_gateway is not None and not view.facts.lacks_carrier:
         yield Step(
             f"the gateway of {server(view.server)}, {view.facts.silent_gateway}, answers no ARP or NDP request",
             "check `ip route`, and that router",

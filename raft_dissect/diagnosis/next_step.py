@@ -8,12 +8,12 @@ from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.recurrence import recurring
 from raft_dissect.cluster.thresholds import STABLE_NS
-from raft_dissect.diagnosis.blocked import exclusions
+from raft_dissect.diagnosis.blocked import exclusions, middleboxes
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import host_hints, slow_peers
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 from raft_dissect.diagnosis.missing import rejection_before
-from raft_dissect.diagnosis.words import bring_back, server, servers
+from raft_dissect.diagnosis.words import bring_back, listed, server, servers
 from raft_dissect.util.references import joined
 from raft_dissect.util.units import duration
 
@@ -282,10 +282,17 @@ def _faults(
 
 def _remedy(facts: ClusterFacts, finding: Finding) -> Step | None:
     """Return what to say about the first server of a finding. It may be healthy if the other end is cut off."""
-    inbound = (fault for fault in facts.link_faults if fault.receiver in finding.servers[:1])
-    if finding.kind == "firewall" and not any(fault.proves_firewall for fault in inbound):
+    if finding.kind != "firewall":
+        return KINDS[finding.kind].remedy
+    name = finding.servers[0]
+    proofs = [fault for fault in facts.link_faults if fault.receiver == name and fault.proves_firewall]
+    if not proofs and any((found.server, found.kind, found.ended) == (name, "down", None) for found in facts.absences):
+        return None  # the refusals prove more, and those for another sender may bypass the capture
+    if not proofs:
         fault = f"cannot be reached from {servers(finding.servers[1:])}"
         return Step(fault, "check the firewalls and the network between them")
+    if hosts := middleboxes(fault for fault in proofs if not fault.ended):
+        return Step(f"is behind a firewall at {listed(hosts)}", "open its port there")
     return KINDS[finding.kind].remedy
 
 

@@ -40,6 +40,14 @@ class HardwareAddresses:
         if requester in self.claims and self.mac_of(requester) == self.mac_of(target):
             put(self.disowned_ns, target, time_ns, _MAX_HOSTS)
 
+    def note_sent(self, mac: str, target: str) -> None:
+        """Record a frame from a MAC address for an IP address. A host sends no frames for its own addresses.
+
+        If the only claim is that frames for the address went to this MAC address, it was merely their next hop.
+        """
+        if [(claim.mac, claim.is_unsolicited) for claim in self.claims.get(target, ())] == [(mac, False)]:
+            del self.claims[target]
+
     def confirm(self, host: str, time_ns: int) -> None:
         """Record a packet that only the holder of an address can send."""
         put(self.confirmed_ns, host, time_ns, _MAX_HOSTS)

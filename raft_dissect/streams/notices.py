@@ -110,6 +110,7 @@ class Notices:
             hops, source, destination = data[21], data[22:38], data[38:54]
         else:
             return
+        self._observed.hardware.note_sent(data[6:12].hex(":"), host_text(destination))
         if host_text(destination) not in self._observed.hardware.claims:
             self._claims(destination, data[:6], _place_of(packet), is_unsolicited=False)
         # A reset may come from any host that wrongly receives the packets for this address.

@@ -132,6 +132,11 @@ class LinkFault(NamedTuple):
         return self.kind == "rejected" or self.is_selective
 
     @property
+    def middlebox(self) -> str | None:
+        """The host on the path that rejected the attempts; None if none identified itself."""
+        return None if self.is_by_receiver else self.by
+
+    @property
     def may_be_mtu(self) -> bool:
         """Whether only large segments are known to be lost, while other packets passed."""
         is_large = (self.size or 0) >= LARGE_SEGMENT

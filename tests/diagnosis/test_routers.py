@@ -1,0 +1,29 @@
+"""Clusters whose members reach each other through a router, as `health --write` recorded them."""
+
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+
+def output(command, name):
+    return " ".join(run(command, str(TEST_DATA / f"services/{name}.pcapng.xz")).out.split())
+
+
+def test_a_router_that_rejects_connections_is_named_instead_of_the_host_behind_it():
+    """The FORWARD chain of 10.77.0.254 rejects all packets for 10.77.0.2."""
+    line, report = (output(command, "router-rejects") for command in ("health", "report"))
+    assert "server 10.77.0.2 is behind a firewall at 10.77.0.254: open its port there" in line
+    assert "in the firewall at 10.77.0.254" in report
+    assert "on its host" not in report
+
+
+def test_a_host_without_a_carrier_does_not_suspect_its_gateway():
+    line = output("health", "unplugged-behind-gateway")
+    assert line.startswith("unknown: server 10.77.1.1 has no carrier")
+    assert "gateway" not in line
+
+
+def test_a_member_that_forwards_packets_for_a_stopped_one_does_not_have_its_address():
+    """10.77.0.1 reaches the killed 10.77.0.3 through 10.77.0.2, where this check runs."""
+    line = output("health", "forwarding-member")
+    assert "is on the host of" not in line
+    assert "server 10.77.0.3 is down" in line
