@@ -47,6 +47,10 @@ _PAIRS = (("leader", "follower"), ("follower", "other-follower"), ("follower", "
 
 _SIZE_DECK = (1, 2, 3, 3, 3, 3, 4, 5, 6, 7)
 _ADDRESSING_DECK = ("ipv4", "ipv4", "ipv6", "ipv6", "names-ipv4", "names-ipv6")
+_ROUTER_DECKS: dict[str, tuple[Addressing, ...]] = {
+    "ipv4": ("subnets-ipv4", "cloud-ipv4", "cloud-ipv4"),
+    "ipv6": ("subnets-ipv6", "cloud-ipv6", "cloud-ipv6"),
+}
 _LATENCY_DECK = (None, None, None, 20, 50, 100, 300, 700, 2000)
 _ARRIVAL_DECK = (3, 3, 15, 15, 15, 45, 130)
 _PROCESS_FAULTS = ("kill", "stop", "restart", "crashloop", "hang", "overload")
@@ -177,7 +181,7 @@ def in_subnets(plan: Plan) -> Plan:
     """Put each member into a subnet of its own. Situations need one link, so those plans stay as they are."""
     if plan.routing or plan.scenario in SITUATIONS:
         return plan
-    addressing: Addressing = "subnets-ipv6" if plan.surroundings.addressing.endswith("ipv6") else "subnets-ipv4"
+    addressing = _deal(_ROUTER_DECKS[plan.surroundings.addressing[-4:]], plan.seed)
     return replace(plan, surroundings=replace(plan.surroundings, addressing=addressing))
 
 

@@ -35,8 +35,13 @@ CLONE_NEWNET = 0x40000000
 SIOCETHTOOL = 0x8946
 ETHTOOL_SET_TX_CHECKSUM = 0x17
 
-Addressing = Literal["ipv4", "ipv6", "names-ipv4", "names-ipv6", "subnets-ipv4", "subnets-ipv6"]
-"""How servers address each other: by IP address, by a DNS name that resolves to one, or through a router."""
+Addressing = Literal[
+    "ipv4", "ipv6", "names-ipv4", "names-ipv6", "subnets-ipv4", "subnets-ipv6", "cloud-ipv4", "cloud-ipv6"
+]
+"""How servers address each other: by IP address, by a DNS name that resolves to one, or through a router.
+
+The router between `subnets` reports unreachable hosts with ICMP errors. That of a `cloud` sends none.
+"""
 
 _MAX_HOST = 200
 _HUB_NUMBER = 254
@@ -48,7 +53,7 @@ class Network:
 
     Each is a network namespace with the interface `eth0`. The other ends, `port(1)`, `port(2)` and so on, are in the
     namespace `hub`, as ports of the bridge `br0` or of a `Switch`. Host 0 is the hub itself, which has its own address
-    if there is a bridge. With `subnets` addressing, each host has a bridge and a subnet of its own, and the hub routes.
+    if there is a bridge. With a router, each host has a bridge and a subnet of its own, and the hub routes.
     """
 
     def __init__(self, *, switched: bool = False, seed: int = 0, addressing: Addressing = "ipv4") -> None:
@@ -56,7 +61,8 @@ class Network:
         self.version = 6 if addressing.endswith("ipv6") else 4
         """The IP version that the servers use. Every host has an address of both."""
         self._has_names = addressing.startswith("names")
-        self._has_subnets = addressing.startswith("subnets")
+        self._has_subnets = addressing.startswith(("subnets", "cloud"))
+        self._is_router_silent = addressing.startswith("cloud")
         self._prefix = f"raft-{os.getpid()}-{next(_numbers)}"
         self.hub = f"{self._prefix}-hub"
         """The name of the namespace through which all packets pass."""
@@ -76,6 +82,9 @@ class Network:
                 self.switch = undo.enter_context(Switch(self.command(0), self._seed))
             else:
                 self._make_bridges()
+            if self._is_router_silent:
+                for program, match in (("iptables", "icmp --icmp-type"), ("ip6tables", "icmpv6 --icmpv6-type")):
+                    self._run(0, program, "-A", "OUTPUT", "-p", *match.split(), "destination-unreachable", "-j", "DROP")
             self._undo = undo.pop_all()
         return self
 
