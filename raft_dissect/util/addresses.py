@@ -55,3 +55,8 @@ def is_link_local(host: str) -> bool:
 def is_loopback(host: str) -> bool:
     """Whether a host is a loopback IP address."""
     return host.startswith("127.") or host == "::1"
+
+
+def subnet(host: str) -> str:
+    """Return an IP address without its last part. A capture has no netmasks, so this approximates its subnet."""
+    return host.rpartition(":" if ":" in host else ".")[0]

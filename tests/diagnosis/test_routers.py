@@ -27,3 +27,15 @@ def test_a_member_that_forwards_packets_for_a_stopped_one_does_not_have_its_addr
     line = output("health", "forwarding-member")
     assert "is on the host of" not in line
     assert "server 10.77.0.3 is down" in line
+
+
+def test_a_few_unanswered_syns_across_a_router_do_not_show_that_a_host_is_gone():
+    """The firewall of 10.77.1.1 drops packets for its port. With its slow timers, it sends nothing during the check."""
+    assert "unreachable" not in output("report", "firewall-across-router")
+
+
+def test_icmp_errors_for_the_ports_of_former_clients_do_not_make_a_member_a_port_scanner():
+    """LXD's former leader has lost both other voters. The capture keeps only its packets for them, and the errors."""
+    report = run("report", str(TEST_DATA / "reported/voters-gone-behind-router.pcap.xz")).out
+    assert "10.77.5.5" in report
+    assert "10.77.6.6" in report

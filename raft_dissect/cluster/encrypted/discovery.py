@@ -35,8 +35,6 @@ _REJECTION_WEIGHT = 3
 """An ICMP rejection counts as this many connection attempts, because it makes the sender back off."""
 _MANY_ATTEMPTS = 8
 """Minimum number of connection attempts to a single host. Fewer attempts could come from any client."""
-_TO_ANY_PORT = ("unacknowledged", "rejected")
-"""These failures also happen to a server's packets for a client's port."""
 
 
 class EncryptedClusters:
@@ -183,7 +181,7 @@ class EncryptedClusters:
             )
             for attempt in self.reach.by_address()
             if attempt.kind not in ("unresolved", "too_big")
-            and (attempt.kind not in _TO_ANY_PORT or attempt.address in observations.routes)
+            and (not _may_be_to_client(attempt) or attempt.address in observations.routes)
             and (attempt.ended is None or _is_mutual(str(attempt.sender), attempt.address, observations))
             and attempt.last.time_ns - attempt.place.time_ns >= SECOND_NS
         ]
@@ -238,6 +236,11 @@ def _mutual_aborts(observations: Observations) -> Iterator[tuple[str, str, int]]
     for client, address, route in observations.all_routes() if observations.sees_tls_hellos else ():
         if route.aborts and _is_mutual(client, address, observations):
             yield client, address, len(route.aborts)
+
+
+def _may_be_to_client(attempt: Unreached) -> bool:
+    """Whether a failure also happens to a server's packets for a client's port, as a router's ICMP errors do."""
+    return attempt.kind in ("unacknowledged", "rejected") or attempt.by is not None
 
 
 def _is_blocked(attempt: Unreached) -> bool:

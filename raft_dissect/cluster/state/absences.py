@@ -27,6 +27,7 @@ from raft_dissect.cluster.state.observer import Observers
 from raft_dissect.cluster.state.partitions import cut_off
 from raft_dissect.cluster.state.reinstalled import displaced
 from raft_dissect.cluster.state.silent import silent
+from raft_dissect.util.addresses import split, subnet
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Place
 
@@ -218,6 +219,7 @@ def _unreached(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Itera
         ended = None
     # An ICMP error from the address itself comes from a host that forwards the port, or from a NAT in front of it.
     is_unsure = is_pause or any(failure.by in evidence.hosts(name) for failure in outage.failures)
+    is_unsure = is_unsure or _may_be_filtered(gap, outage, evidence)
     if is_unsure or _is_between_rounds(name, gap, facts) or _has_unknown_source(outage, facts, evidence):
         yield Episode(name, attempts(), first, begun, ended)
     else:
@@ -262,6 +264,17 @@ def _is_pause(gap: SilentPeriod, outage: Outage, evidence: Evidence) -> bool:
     """
     is_short = gap.until is not None and gap.until.time_ns - outage.first.time_ns < evidence.timing.campaign_ns
     return is_short and (outage.ended is None or not _was_sending(outage.receiver, gap.since, evidence))
+
+
+def _may_be_filtered(gap: SilentPeriod, outage: Outage, evidence: Evidence) -> bool:
+    """Whether only SYNs across a router have failed, and a voter behind a firewall need not have requested votes yet.
+
+    Within one subnet, ARP soon shows whether the host is up.
+    """
+    is_short = gap.until is None and evidence.end.time_ns - outage.first.time_ns < evidence.timing.campaign_ns
+    if not (is_short and gap.since is None and outage.of_kind("unanswered") == outage.failures):
+        return False
+    return subnet(split(outage.failures[0].address)[0]) not in map(subnet, evidence.hosts(outage.sender))
 
 
 def _is_stray_attempt(gap: SilentPeriod, outage: Outage, evidence: Evidence) -> bool:

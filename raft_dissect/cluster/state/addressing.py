@@ -15,7 +15,7 @@ from raft_dissect.cluster.facts import Rebinding
 from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.state.health import follows
 from raft_dissect.cluster.state.moves import moves
-from raft_dissect.util.addresses import is_link_local, is_literal, split
+from raft_dissect.util.addresses import is_link_local, is_literal, split, subnet
 
 if TYPE_CHECKING:
     from collections.abc import Container, Sequence
@@ -213,7 +213,7 @@ class _Address:
         is_local = any(
             evidence.source_claims(host) or evidence.is_traced(evidence.directory.on(host)) for host in holders
         )
-        visitors = (str(host) for host, _, _ in evidence.visits if _subnet(str(host)) == _subnet(self._host))
+        visitors = (str(host) for host, _, _ in evidence.visits if subnet(str(host)) == subnet(self._host))
         local = (*visitors, *(host for host in evidence.hosts(self._name) if host != self._host))
         others = {*macs.values(), *(claim.mac for host in local for claim in _best_claims(host, evidence))} - {mac}
         if len(holders) != 1 or len(others) < (1 if is_local else 2):
@@ -234,7 +234,7 @@ class _Address:
         return {
             host: claim.mac
             for host in sorted(hosts - {*evidence.hosts(self._name)})
-            if _subnet(host) == _subnet(self._host)
+            if subnet(host) == subnet(self._host)
             for claim in _best_claims(host, evidence)[-1:]
         }
 
@@ -289,7 +289,7 @@ class _Address:
         announced = (claim.place.time_ns for claim in evidence.claims(new)[:1] if claim.is_unsolicited)
         is_prompt = any(abs(time_ns - since.time_ns) <= evidence.timing.following_ns for time_ns in announced)
         is_lasting = latest.last.time_ns - since.time_ns >= thresholds.BLOCKED_NS
-        return is_prompt or latest.alive or (is_lasting and _subnet(new) == _subnet(self._host))
+        return is_prompt or latest.alive or (is_lasting and subnet(new) == subnet(self._host))
 
     def replaced(self) -> Rebinding | None:
         """Return the period since a traced process began to connect from another address in the same subnet.
@@ -298,7 +298,7 @@ class _Address:
         """
         evidence = self._evidence
         own = evidence.hosts(self._name) if evidence.is_traced(self._name) else ()
-        for host in sorted(host for host in own if host != self._host and _subnet(host) == _subnet(self._host)):
+        for host in sorted(host for host in own if host != self._host and subnet(host) == subnet(self._host)):
             first = evidence.opened_from(host, "held").first_from(0)
             was_used = first and evidence.opened_from(self._host, "sent").last_until(first.time_ns)
             if first and was_used and not self._has_coexisted(host, evidence.end):
@@ -351,9 +351,7 @@ class _Address:
         if not (":" in self._host and evidence.sees_tcp and any(active)) or self._is_exchanging(failures[0].place):
             return False
         others = (host for claim in self._claims[-1:] for host in evidence.hosts_at(claim.mac) if host != self._host)
-        firsts = (
-            claim for host in others if _subnet(host) == _subnet(self._host) for claim in evidence.claims(host)[:1]
-        )
+        firsts = (claim for host in others if subnet(host) == subnet(self._host) for claim in evidence.claims(host)[:1])
         since_ns = confirmed_ns - thresholds.IN_FLIGHT_NS
         is_announced = any(claim.is_unsolicited and claim.place.time_ns > since_ns for claim in firsts)
         if is_announced or any(failure.kind == "unresolved" for failure in failures):
@@ -406,11 +404,6 @@ class _Address:
 def _best_claims(host: str, evidence: Evidence) -> list[Claim]:
     """Return the evidence of a host's MAC address. Only the first captured packet of a connection shows its source."""
     return evidence.source_claims(host) or evidence.claims(host)
-
-
-def _subnet(host: str) -> str:
-    """Return an IP address without its last part."""
-    return host.rpartition(":" if ":" in host else ".")[0]
 
 
 def _changes(claims: Sequence[Claim]) -> list[Claim]:
