@@ -65,7 +65,7 @@ def offline_members(facts: ClusterFacts) -> Iterator[Finding]:
     explained = facts.still_missing | {
         name for view in facts.hosts for name, probe in view.probes if probe.outcome != "responded"
     }
-    action = "check its daemon's log, its firewall, its link and its clock, then the leader's link"
+    action = "check its daemon's log, its firewall, its link, its address and its clock, then the leader's link"
     unexplained = [
         record for record in records if record.offline_seconds and names.get(record.address) not in explained
     ]
