@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.thresholds import IN_FLIGHT_NS, LARGE_SEGMENT
 from raft_dissect.diagnosis.addresses import with_lost_leader
-from raft_dissect.diagnosis.findings import MAX_EVIDENCE, Advice, Description, Effect, Finding, last_end
+from raft_dissect.diagnosis.findings import MAX_EVIDENCE, Advice, Description, Effect, Finding, Step, last_end
 from raft_dissect.diagnosis.words import (
     FULL_SIZED_PING,
     listed,
@@ -46,17 +46,25 @@ def blocked_links(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def exclusions(facts: ClusterFacts, moment: Place | None = None) -> list[LinkFault]:
-    """Return the rejections that suggest rules against one sender: resets, or ICMP errors from several receivers.
+    """Return the rejections that may be rules against one sender: resets, or ICMP errors from several receivers.
 
-    They show that the sender's own link works. `moment` selects those of an earlier time than the end.
+    So may those of a middlebox. All show that the sender's own link works. `moment` selects an earlier time.
     """
     current = [
         fault
         for fault in facts.link_faults
-        if fault.is_by_receiver and (fault.place <= moment <= (fault.ended or moment) if moment else not fault.ended)
+        if fault.by and (fault.place <= moment <= (fault.ended or moment) if moment else not fault.ended)
     ]
-    senders = Counter(sender for sender, _ in {fault[:2] for fault in current})
-    return [fault for fault in current if fault.is_reset or senders[fault.sender] > 1]
+    senders = Counter(sender for sender, _ in {fault[:2] for fault in current if fault.is_by_receiver})
+    return [fault for fault in current if fault.is_reset or fault.middlebox or senders[fault.sender] > 1]
+
+
+def rejections_on_path(faults: Sequence[LinkFault]) -> Iterator[Step]:
+    """Yield a step for each middlebox and sender. Its rule may concern either end, so neither is the subject."""
+    for host, sender in dict.fromkeys((fault.middlebox, fault.sender) for fault in faults if fault.middlebox):
+        names = {fault.receiver for fault in faults if (fault.middlebox, fault.sender) == (host, sender)}
+        link = f"from {server(sender)} to {servers(sorted(names, key=str))}"
+        yield Step(f"a firewall at {host} rejects the connections {link}", "allow them there")
 
 
 def _isolated(mutual: Sequence[LinkFault], fault: LinkFault) -> set[ServerName]:

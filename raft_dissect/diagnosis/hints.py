@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts.hosts import YOUNG_SECONDS
 from raft_dissect.cluster.state.hosts import is_sending
-from raft_dissect.cluster.thresholds import MIN_LOSS_RATE, MIN_LOSSES, STABLE_NS, STARTING_NS
+from raft_dissect.cluster.thresholds import MIN_LOSS_RATE, MIN_LOSSES, RETRY_NS, STABLE_NS, STARTING_NS
+from raft_dissect.diagnosis.blocked import exclusions, rejections_on_path
 from raft_dissect.diagnosis.drops import kernel_faults, kernel_filters
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.probes import leave_loopback
@@ -170,11 +171,28 @@ def unusual_paths(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
             "check `ip route`, and that router",
         )
     yield from peer_routes(facts, view)
+    yield from rejections_on_path([fault for fault in exclusions(facts) if fault.sender == view.server])
+    yield from _router_errors(facts, view.server)
+
+
+def _router_errors(facts: ClusterFacts, own: ServerName) -> Iterator[Step]:
+    """Describe the peers that a router keeps reporting as unreachable. For a host that is gone, that is no news."""
+    gone = {found.server for found in facts.absences if found.kind == "gone" and found.is_current}
+    since_ns = facts.end.time_ns - RETRY_NS if facts.end else 0
+    reported: dict[str, dict[ServerName, None]] = {}
+    for lost in (lost for lost in facts.unreached if (lost.sender, lost.kind) == (own, "unreachable")):
+        is_current = lost.times > 1 and lost.last.time_ns >= since_ns
+        if is_current and lost.by and lost.by != split(lost.address)[0] and lost.receiver not in gone:
+            reported.setdefault(lost.by, {})[lost.receiver] = None
+    for router, peers in reported.items():
+        yield Step(f"router {router} reports {servers([*peers])} as unreachable", "check its routes and its links")
 
 
 def _failing_peers(facts: ClusterFacts, view: HostView) -> set[ServerName]:
     failing = {*view.unrouted, *view.unacknowledging, *view.attempts.failing}
-    failing |= {found.server for found in facts.absences if found.is_current and found.kind != "down"}
+    failing |= {
+        found.server for found in facts.absences if not (found.ended or found.unwatched or found.kind == "down")
+    }
     failing |= {lost.receiver for lost in facts.unreached if lost.kind in _SILENT and lost.ended is None}
     failing |= {name for name, probe in view.probes if probe.outcome in ("timeout", "unreachable")}
     failing |= {name for fault in facts.link_faults if fault.ended is None for name in fault[:2]}

@@ -8,7 +8,7 @@ from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.recurrence import recurring
 from raft_dissect.cluster.thresholds import STABLE_NS
-from raft_dissect.diagnosis.blocked import exclusions, middleboxes
+from raft_dissect.diagnosis.blocked import exclusions, middleboxes, rejections_on_path
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import host_hints, slow_peers
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
@@ -214,7 +214,8 @@ def _inferred_steps(facts: ClusterFacts, health: Health, findings: Sequence[Find
     rejecting = {fault.receiver for fault in rejections}
     rest = members._replace(missing=tuple(absence for absence in members.missing if absence.server not in rejecting))
     lasting = [found for found in lasting if found.kind not in _CLOSED or found.servers[0] not in rejecting]
-    steps = [*_about_exclusions(facts, rejections), *_faults(facts, rest, lasting, findings)]
+    steps = [*rejections_on_path(rejections), *_about_exclusions(facts, [f for f in rejections if f.is_by_receiver])]
+    steps += _faults(facts, rest, lasting, findings)
     if health.leader is not None:
         steps += (*_slow_writes(findings), *_intermittent(facts, members, findings))
     return tuple(dict.fromkeys(steps))

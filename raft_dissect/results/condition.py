@@ -136,7 +136,7 @@ def _with_suspects(facts: ClusterFacts, found: Condition) -> Condition:
     if not (is_troubled or any(view.is_starved for view in facts.hosts)):
         return found
     paths = [step.text for view in facts.hosts for step in unusual_paths(facts, view)]
-    paths = [text for text in paths if text not in found.remarks]
+    paths = [text for text in paths if text not in found.remarks and text not in (found.next_step or "")]
     loads = [step.text for view in facts.hosts for step in burdens(view)]
     if found.leader is None and any(view.is_starved for view in facts.hosts):
         paths, loads = [*loads, *paths], []

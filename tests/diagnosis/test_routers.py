@@ -11,7 +11,7 @@ def output(command, name):
 def test_a_router_that_rejects_connections_is_named_instead_of_the_host_behind_it():
     """The FORWARD chain of 10.77.0.254 rejects all packets for 10.77.0.2."""
     line, report = (output(command, "router-rejects") for command in ("health", "report"))
-    assert "server 10.77.0.2 is behind a firewall at 10.77.0.254: open its port there" in line
+    assert "a firewall at 10.77.0.254 rejects the connections from server 10.77.0.1 to server 10.77.0.2" in line
     assert "in the firewall at 10.77.0.254" in report
     assert "on its host" not in report
 
@@ -39,3 +39,23 @@ def test_icmp_errors_for_the_ports_of_former_clients_do_not_make_a_member_a_port
     report = run("report", str(TEST_DATA / "reported/voters-gone-behind-router.pcap.xz")).out
     assert "10.77.5.5" in report
     assert "10.77.6.6" in report
+
+
+def test_a_router_that_rejects_all_traffic_is_named_once_instead_of_the_own_link():
+    line = output("health", "router-rejects-all")
+    assert "a firewall at 10.77.1.254 rejects the connections from server 10.77.1.1 to servers" in line
+    assert line.count("firewall") == 1
+
+
+def test_failed_probes_do_not_hide_the_router_that_rejects_all_traffic():
+    assert "a firewall at fd77:2::fe rejects the connections" in output("health", "router-rejects-all.probed")
+
+
+def test_a_router_without_a_route_is_named_although_the_process_reports_the_same_errors():
+    """The router has an `unreachable` route for the former leader, fd77:1::1, whose own packets still pass."""
+    assert "router fd77:3::fe reports server fd77:1::1 as unreachable" in output("health", "router-without-route")
+
+
+def test_a_former_leader_whose_packets_never_leave_its_host_names_its_silent_gateway():
+    line = output("health", "dead-gateway.former-leader")
+    assert line.startswith("unknown: the gateway of server fd77:2::2, fd77:2::fe, answers no")

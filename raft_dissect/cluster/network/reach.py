@@ -140,7 +140,7 @@ class Reachability:
             earlier = (place for place in (old.previous, old.last, new.place) if place and place < joined.last)
             previous = max(earlier, default=None)
             joined = joined._replace(alive=old.alive or new.alive, heard=old.heard, size=size, previous=previous)
-            kept[kept.index(old)] = joined
+            kept[kept.index(old)] = joined._replace(by=new.by or old.by)  # a system call does not show the sender
         trim(self._found, _MAX_PAIRS)
         trim(self._last_seen, _MAX_PAIRS)
         trim(self._counted, _MAX_PAIRS)
