@@ -56,6 +56,13 @@ def test_a_router_without_a_route_is_named_although_the_process_reports_the_same
     assert "router fd77:3::fe reports server fd77:1::1 as unreachable" in output("health", "router-without-route")
 
 
+def test_a_router_is_no_suspect_for_reporting_a_host_that_is_gone():
+    """10.77.1.1 is unplugged, so the router's ARP requests fail, and it returns ICMP errors to this leader."""
+    line = output("health", "unplugged-behind-gateway.leader")
+    assert "server 10.77.1.1 is unreachable" in line
+    assert "router" not in line
+
+
 def test_a_former_leader_whose_packets_never_leave_its_host_names_its_silent_gateway():
     line = output("health", "dead-gateway.former-leader")
     assert line.startswith("unknown: the gateway of server fd77:2::2, fd77:2::fe, answers no")

@@ -124,6 +124,22 @@ def test_host_behind_a_router_can_vanish() -> None:
                 two.recv(100)
 
 
+@pytest.mark.skipif(not has_iptables(), reason="requires iptables")
+@pytest.mark.parametrize("addressing", ["subnets-ipv4", "subnets-ipv6", "cloud-ipv4", "cloud-ipv6"])
+def test_router_between_subnets_reports_a_missing_route_unless_it_is_silent(addressing) -> None:
+    with Network(addressing=addressing) as network:
+        network.add(1)
+        network.add(2)
+        family = socket.AF_INET if network.version == 4 else socket.AF_INET6
+        with network.socket(1, family) as client, pytest.raises(ConnectionRefusedError):
+            client.connect((network.ip(2), 9000))
+        with network.socket(1, family) as client:
+            is_silent = addressing.startswith("cloud")
+            client.settimeout(1.5 if is_silent else TIMEOUT)
+            with pytest.raises(OSError, match="timed out" if is_silent else "unreachable"):
+                client.connect((network.ip(3), 9000))
+
+
 def test_slow_disk_delays_the_response_to_entries() -> None:
     with Cluster(election_ms=1000) as cluster:
         leader = cluster.start(2)
