@@ -46,9 +46,10 @@ def blocked_links(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def exclusions(facts: ClusterFacts, moment: Place | None = None) -> list[LinkFault]:
-    """Return the rejections that may be rules against one sender: resets, or ICMP errors from several receivers.
+    """Return the rejections that may be rules against one sender, and show that its own link works.
 
-    So may those of a middlebox. All show that the sender's own link works. `moment` selects an earlier time.
+    These are resets, and ICMP errors from a middlebox or from several receivers. `moment` selects those of an earlier
+    time than the end.
     """
     current = [
         fault
