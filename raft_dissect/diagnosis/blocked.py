@@ -63,9 +63,9 @@ def exclusions(facts: ClusterFacts, moment: Place | None = None) -> list[LinkFau
 def rejections_on_path(faults: Sequence[LinkFault]) -> Iterator[Step]:
     """Yield a step for each middlebox and sender. Its rule may concern either end, so neither is the subject."""
     for host, sender in dict.fromkeys((fault.middlebox, fault.sender) for fault in faults if fault.middlebox):
-        names = {fault.receiver for fault in faults if (fault.middlebox, fault.sender) == (host, sender)}
-        link = f"from {server(sender)} to {servers(sorted(names, key=str))}"
-        yield Step(f"a firewall at {host} rejects the connections {link}", "allow them there")
+        own = [fault for fault in faults if (fault.middlebox, fault.sender) == (host, sender)]
+        link = f"from {server(sender)} to {servers(sorted({fault.receiver for fault in own}, key=str))}"
+        yield Step(f"a firewall {_middleboxes(own)} rejects the connections {link}", "allow them there")
 
 
 def _isolated(mutual: Sequence[LinkFault], fault: LinkFault) -> set[ServerName]:
@@ -212,14 +212,13 @@ def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
 
 
 def _open_the_port(faults: Sequence[LinkFault]) -> Advice:
-    where = f"at {listed(hosts)}" if (hosts := middleboxes(faults)) else "on its host, or on the path to it"
+    where = _middleboxes(faults) if all(fault.middlebox for fault in faults) else "on its host, or on the path to it"
     return Advice(f"open the port of {server(faults[0].receiver)} in the firewall {where}")
 
 
-def middleboxes(faults: Iterable[LinkFault]) -> list[str]:
-    """Return the hosts on the path that reject traffic; none if another firewall may be involved too."""
-    hosts = {fault.middlebox for fault in faults}
-    return [] if None in hosts else sorted(filter(None, hosts))
+def _middleboxes(faults: Iterable[LinkFault]) -> str:
+    """Say where the firewalls on the path are, as in "at 10.0.0.254"."""
+    return f"at {listed(sorted({fault.middlebox for fault in faults if fault.middlebox}))}"
 
 
 def _rejected(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:

@@ -8,12 +8,12 @@ from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.recurrence import recurring
 from raft_dissect.cluster.thresholds import STABLE_NS
-from raft_dissect.diagnosis.blocked import exclusions, middleboxes, rejections_on_path
+from raft_dissect.diagnosis.blocked import exclusions, rejections_on_path
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import host_hints, slow_peers
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 from raft_dissect.diagnosis.missing import rejection_before
-from raft_dissect.diagnosis.words import bring_back, listed, server, servers
+from raft_dissect.diagnosis.words import bring_back, server, servers
 from raft_dissect.util.references import joined
 from raft_dissect.util.units import duration
 
@@ -88,7 +88,7 @@ def remarks(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) ->
         if _affects_only_non_voters(finding, members._replace(others=tuple(rest)))
     ]
     missing = tuple(absence for absence in facts.absences if absence.server in rest and absence.is_current)
-    inferred = _faults(facts, members._replace(missing=missing, behind=()), lasting, findings)
+    inferred = _steps_by_cause(facts, members._replace(missing=missing, behind=()), lasting, findings)
     return tuple(dict.fromkeys(step.text for step in (*_grouped(direct), *inferred)))
 
 
@@ -209,16 +209,23 @@ def _inferred_steps(facts: ClusterFacts, health: Health, findings: Sequence[Find
     if any(KINDS[finding.kind].subject == "peers" for finding in lasting):
         step = Step(lasting[0].summary if health.leader else "", lasting[0].action)
         return (step,) if facts.link_faults or health.state in ("healthy", "degraded") else ()
+    steps = _steps_by_cause(facts, members, lasting, findings)
+    if health.leader is not None:
+        steps += (*_slow_writes(findings), *_intermittent(facts, members, findings))
+    return tuple(dict.fromkeys(steps))
+
+
+def _steps_by_cause(
+    facts: ClusterFacts, members: Quorum, lasting: Sequence[Finding], findings: Sequence[Finding]
+) -> list[Step]:
+    """Return a step for each firewall that rejects a sender, and then for each server that those do not explain."""
     firewalled = {finding.servers[0] for finding in lasting if finding.kind == "firewall"}
     rejections = [fault for fault in exclusions(facts) if fault.receiver in firewalled]
     rejecting = {fault.receiver for fault in rejections}
     rest = members._replace(missing=tuple(absence for absence in members.missing if absence.server not in rejecting))
     lasting = [found for found in lasting if found.kind not in _CLOSED or found.servers[0] not in rejecting]
     steps = [*rejections_on_path(rejections), *_about_exclusions(facts, [f for f in rejections if f.is_by_receiver])]
-    steps += _faults(facts, rest, lasting, findings)
-    if health.leader is not None:
-        steps += (*_slow_writes(findings), *_intermittent(facts, members, findings))
-    return tuple(dict.fromkeys(steps))
+    return [*steps, *_faults(facts, rest, lasting, findings)]
 
 
 def _about_exclusions(facts: ClusterFacts, rejections: Sequence[LinkFault]) -> Iterator[Step]:
@@ -292,8 +299,6 @@ def _remedy(facts: ClusterFacts, finding: Finding) -> Step | None:
     if not proofs:
         fault = f"cannot be reached from {servers(finding.servers[1:])}"
         return Step(fault, "check the firewalls and the network between them")
-    if hosts := middleboxes(fault for fault in proofs if not fault.ended):
-        return Step(f"is behind a firewall at {listed(hosts)}", "open its port there")
     return KINDS[finding.kind].remedy
 
 
