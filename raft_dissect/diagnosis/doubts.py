@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.health import has_just_refused, health, is_unstable, receivers
-from raft_dissect.cluster.state.hosts import is_sending, voters_of
+from raft_dissect.cluster.state.hosts import voters_of
 from raft_dissect.cluster.state.reinstalled import resent_since
+from raft_dissect.cluster.state.rosters import count_followers
 from raft_dissect.cluster.state.writes import current_commit_stalls, current_slow_stores, is_queueing
 from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.diagnosis.client_doubts import awaited_handshake
@@ -205,8 +206,7 @@ def _of_leader(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | N
 
 def _more_followers(facts: ClusterFacts, view: HostView) -> Step | None:
     """Return the doubt about a leader with more followers than its stored configuration has other members."""
-    followers = {pair.follower for pair in facts.replication if pair.leader == view.server and pair.responded}
-    count = sum(is_sending(facts, name) for name in followers)
+    count = count_followers(facts, view.server)
     if not 0 < len(view.facts.members) <= count:
         return None
     return Step(

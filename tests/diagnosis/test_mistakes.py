@@ -42,6 +42,8 @@ from tests.support.paths import TEST_DATA
         ("segment-emptied", "server 10.77.0.3 has missing or damaged Raft files", "no fault"),
         # The leader's open segments are truncated while it runs. They held the joins of the other two members.
         ("open-segments-emptied", "its files list only 1 member, while it has 2 followers", "healthy"),
+        # The same, but they are deleted. The files that remain list the leader alone.
+        ("open-segments-deleted", "3/3 servers up", "1/1 voters up"),
         # At member 3, whose firewall has forgotten the Raft connections with member 1. A client connection still works.
         ("state-lost.some-connections", "check for a stateful firewall", "partition"),
         # At the spare. The only voter tried to leave the cluster, and both members log "no known leader".

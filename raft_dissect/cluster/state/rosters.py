@@ -53,8 +53,10 @@ def with_inspected_roster(facts: ClusterFacts, directory: Directory, inspected: 
     if not inspected.members:
         return facts
     listed, rosters = listed_servers(inspected.members, directory), facts.rosters
-    if all(member.role for member in inspected.members):
-        sent = [roster for roster in rosters if roster.place is not None]
+    sent = tuple(roster for roster in rosters if roster.place is not None)
+    if _has_more_followers(facts, listed, inspected):
+        rosters = sent
+    elif all(member.role for member in inspected.members):
         latest = [_roster(listed, max(found.place for found in inspected.inspections))] if sent else []
         rosters = _roster(listed, None), *sent, *latest
     silent = (
@@ -64,6 +66,18 @@ def with_inspected_roster(facts: ClusterFacts, directory: Directory, inspected: 
     )
     mismatch = facts.list_mismatch if facts.list_mismatch and facts.list_mismatch.unlisted else None
     return facts._replace(servers=(*facts.servers, *silent), rosters=rosters, listed=listed, list_mismatch=mismatch)
+
+
+def _has_more_followers(facts: ClusterFacts, listed: Sequence[ListedServer], inspected: Inspected) -> bool:
+    """Whether an inspected server has more followers than its files list other members. Those roles are outdated."""
+    own = {found.facts.own.address for found in inspected.inspections if found.facts.own}
+    return any(count_followers(facts, name) >= len(listed) for name, member in listed if member.address in own)
+
+
+def count_followers(facts: ClusterFacts, leader: ServerName | None) -> int:
+    """Return the number of servers that have responded to a leader, and are still sending."""
+    followers = {pair.follower for pair in facts.replication if pair.leader == leader and pair.responded}
+    return sum(is_sending(facts, name) for name in followers)
 
 
 def listed_servers(members: Sequence[Member], directory: Directory) -> tuple[ListedServer, ...]:
