@@ -54,16 +54,18 @@ def exclusions(facts: ClusterFacts, moment: Place | None = None) -> list[LinkFau
     current = [
         fault
         for fault in facts.link_faults
-        if fault.by and (fault.place <= moment <= (fault.ended or moment) if moment else not fault.ended)
+        if fault.by or fault.is_reset
+        if (fault.place <= moment <= (fault.ended or moment) if moment else not fault.ended)
     ]
     senders = Counter(sender for sender, _ in {fault[:2] for fault in current if fault.is_by_receiver})
-    return [fault for fault in current if fault.is_reset or fault.middlebox or senders[fault.sender] > 1]
+    return [fault for fault in current if fault.is_reset or fault.is_by_middlebox or senders[fault.sender] > 1]
 
 
 def rejections_on_path(faults: Sequence[LinkFault]) -> Iterator[Step]:
     """Yield a step for each middlebox and sender. Its rule may concern either end, so neither is the subject."""
-    for host, sender in dict.fromkeys((fault.middlebox, fault.sender) for fault in faults if fault.middlebox):
-        own = [fault for fault in faults if (fault.middlebox, fault.sender) == (host, sender)]
+    on_path = [fault for fault in faults if fault.is_by_middlebox]
+    for host, sender in dict.fromkeys((fault.by, fault.sender) for fault in on_path):
+        own = [fault for fault in on_path if (fault.by, fault.sender) == (host, sender)]
         link = f"from {server(sender)} to {servers(sorted({fault.receiver for fault in own}, key=str))}"
         yield Step(f"a firewall {_middleboxes(own)} rejects the connections {link}", "allow them there")
 
@@ -212,13 +214,15 @@ def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
 
 
 def _open_the_port(faults: Sequence[LinkFault]) -> Advice:
-    where = _middleboxes(faults) if all(fault.middlebox for fault in faults) else "on its host, or on the path to it"
+    is_on_path = all(fault.is_by_middlebox for fault in faults)
+    where = _middleboxes(faults) if is_on_path else "on its host, or on the path to it"
     return Advice(f"open the port of {server(faults[0].receiver)} in the firewall {where}")
 
 
-def _middleboxes(faults: Iterable[LinkFault]) -> str:
+def _middleboxes(faults: Sequence[LinkFault]) -> str:
     """Say where the firewalls on the path are, as in "at 10.0.0.254"."""
-    return f"at {listed(sorted({fault.middlebox for fault in faults if fault.middlebox}))}"
+    hosts = sorted({fault.by or "" for fault in faults})
+    return f"at {listed(hosts)}" if all(hosts) else "on the path"
 
 
 def _rejected(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:

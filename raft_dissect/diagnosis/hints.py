@@ -179,13 +179,18 @@ def _router_errors(facts: ClusterFacts, own: ServerName) -> Iterator[Step]:
     """Describe the peers that a router keeps reporting as unreachable. For a host that is gone, that is no news."""
     gone = {found.server for found in facts.absences if found.kind == "gone" and found.is_current}
     since_ns = facts.end.time_ns - RETRY_NS if facts.end else 0
-    reported: dict[str, dict[ServerName, None]] = {}
+    reported: dict[tuple[str, bool], dict[ServerName, None]] = {}
     for lost in (lost for lost in facts.unreached if (lost.sender, lost.kind) == (own, "unreachable")):
-        is_current = lost.times > 1 and lost.last.time_ns >= since_ns
-        if is_current and lost.by and lost.by != split(lost.address)[0] and lost.receiver not in gone:
-            reported.setdefault(lost.by, {})[lost.receiver] = None
-    for router, peers in reported.items():
-        yield Step(f"router {router} reports {servers([*peers])} as unreachable", "check its routes and its links")
+        is_news = lost.is_expired or (lost.times > 1 and lost.receiver not in gone)
+        if is_news and lost.last.time_ns >= since_ns and lost.by and lost.by != split(lost.address)[0]:
+            reported.setdefault((lost.by, lost.is_expired), {})[lost.receiver] = None
+    for (router, is_expired), peers in reported.items():
+        if is_expired:
+            yield Step(
+                f"packets for {servers([*peers])} exceed their TTL at router {router}", "check for a routing loop"
+            )
+        else:
+            yield Step(f"router {router} reports {servers([*peers])} as unreachable", "check its routes and its links")
 
 
 def _failing_peers(facts: ClusterFacts, view: HostView) -> set[ServerName]:

@@ -411,7 +411,9 @@ def _for_absence(facts: ClusterFacts, absence: Absence) -> Step:
         where = f"on {resolved}" if resolved else "there"
         default = default._replace(action=f"start it, or run `sudo raft-dissect health` {where} to see why")
     elif absence.kind == "unresponsive" and absence.evidence == "refused":
-        default = Step("refuses connections", "start it, or if it is running, check its listener, firewall and address")
+        default = Step(
+            "refuses connections", "start it, or if it is running, check its listener, its address and the firewalls"
+        )
     elif absence.kind == "cut_off" and (peers := _unreached_by(facts, absence.server)):
         default = Step(f"cannot reach {servers(peers)}", "check the firewalls at both ends, and the network")
     elif absence.kind == "cut_off" and absence.evidence == "campaign":  # its small vote requests do arrive

@@ -13,7 +13,7 @@ cdef class Connection:
     cdef public Direction there, back, client
     cdef public object first, reset, asked, again, ended_as
     cdef public long long attempts
-    cdef public bint ignored, closed, answered, awaited, given_up, ending, lingers, is_on_wire
+    cdef public bint ignored, closed, answered, awaited, given_up, ending, lingers, is_on_wire, is_traceroute
 
     cdef note_origin(self, Segment segment)
 

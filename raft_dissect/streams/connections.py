@@ -47,6 +47,7 @@ class Connection:
         "given_up",
         "ignored",
         "is_on_wire",
+        "is_traceroute",
         "lingers",
         "reset",
         "there",
@@ -83,6 +84,8 @@ class Connection:
         """Whether a timer is set to forget the connection."""
         self.is_on_wire = False
         """Whether real (not synthesized) packets have carried data of this connection."""
+        self.is_traceroute = False
+        """Whether the SYN has so low a TTL that it need not reach its destination."""
 
     def note_origin(self, segment: Segment) -> None:
         """Mark both streams as synthesized from the first synthesized packet until the next real one."""

@@ -371,9 +371,12 @@ class Engine:
         if isinstance(found, Fragment):
             found = self._fragments.segment(found, packet)
         if isinstance(found, Segment):
-            if found.key not in self._directions:
-                self._notices.opened(packet, found)
+            is_traceroute = found.key not in self._directions and self._notices.opened(packet, found)
+            if found.flags & RST:
+                self._notices.arrived(packet, found)
             self._segment(found, _new_tuple(Place, (packet.time_ns, packet.frame, packet.file)))
+            if is_traceroute:
+                self._directions[found.key].connection.is_traceroute = True
         elif found is not None:
             self.statistics.skipped[found] += 1
             self._notices.feed(packet)

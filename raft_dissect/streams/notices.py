@@ -9,10 +9,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.observed.hardware import Claim
+from raft_dissect.observed.hops import Arrival
 from raft_dissect.streams.directions import UNKNOWN
 from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, below_network, network_layer
-from raft_dissect.streams.segments import RST, SYN, host_text, opens_probe
-from raft_dissect.util.bounded import trim
+from raft_dissect.streams.segments import RST, SYN, host_of, host_text, opens_probe
+from raft_dissect.util.bounded import put, trim
 from raft_dissect.values import HostNotice, Place
 from raft_dissect.wire.icmp import IPV4_REJECTIONS, IPV6_REJECTIONS
 
@@ -33,6 +34,10 @@ _ETHERNET = 1
 _ETHERNET_HEADER = 14
 _INITIAL_HOPS = 64
 """Linux's initial TTL. A packet that still has it passed no router, so its source MAC address is its sender's."""
+_TRACEROUTE_TTL = 30
+"""The highest TTL that `traceroute` and `mtr` try by default."""
+_UNREACHABLE, _EXPIRED, _EXPIRED_V6 = 3, b"\x0b\x00", b"\x03\x00"
+"""The type of ICMP destination unreachable, and the type and code of the errors that a routing loop causes."""
 _OF_SOURCE, _OF_TARGET = b"\x01\x01", b"\x02\x01"
 """Type and length of the neighbour discovery options that hold a MAC address."""
 _SOLICITED = 0x40
@@ -75,6 +80,7 @@ class Notices:
         self._resolutions: dict[tuple[str, str], _Resolution] = {}  # by (requester, target)
         self._last_request_ns: dict[str, int] = {}  # when each host last sent a request, which shows that it is up
         self._probed_ns: dict[str, int] = {}  # when each host last sent a probe of `health`
+        self._traceroutes: dict[bytes, None] = {}  # the keys of the latest SYNs with a low TTL
 
     def feed(self, packet: Packet) -> None:
         """Process a packet."""
@@ -98,10 +104,32 @@ class Notices:
         elif ethertype == ETHERTYPE_IPV6 and data[offset + 6 : offset + 7] == bytes([_ICMPV6]):
             self._icmpv6(data[offset + 8 : offset + 24], data[offset + 24 : offset + 40], data[offset + 40 :], place)
 
-    def opened(self, packet: Packet, segment: Segment) -> None:
-        """Learn MAC addresses from the first packet of a TCP connection, whose ARP reply may predate the capture."""
+    def opened(self, packet: Packet, segment: Segment) -> bool:
+        """Learn from the first packet of a TCP connection, and return whether it is a SYN of a traceroute."""
         if segment.flags & SYN:
-            self._observed.hardware.confirm(host_text(segment.key[: len(segment.key) // 2 - 2]), packet.time_ns)
+            self._observed.hardware.confirm(host_text(host_of(segment.key)), packet.time_ns)
+        self._note_macs(packet, segment)
+        ttl = self.arrived(packet, segment)
+        if ttl is None or ttl > _TRACEROUTE_TTL or segment.flags != SYN:
+            return False
+        put(self._traceroutes, segment.key, None, _MAX_ASKED)
+        return True
+
+    def arrived(self, packet: Packet, segment: Segment) -> int | None:
+        """Record the TTL of a packet, and return it; None if the packet is synthesized, or inside a tunnel."""
+        data, source = packet.data, host_of(segment.key)
+        found = network_layer(packet.link_type, data)
+        if isinstance(found, str) or segment.has_synthesized_header:
+            return None
+        ttl_at, source_at = (found[0] + 8, found[0] + 12) if len(source) == 4 else (found[0] + 7, found[0] + 8)
+        if not data.startswith(source, source_at):
+            return None
+        arrival = Arrival(data[ttl_at], data[6:12] if packet.link_type == _ETHERNET else b"")
+        self._observed.arrivals.note(host_text(source), arrival, is_reset=bool(segment.flags & RST))
+        return arrival.ttl
+
+    def _note_macs(self, packet: Packet, segment: Segment) -> None:
+        """Learn MAC addresses from a connection, whose ARP reply may predate the capture."""
         data = packet.data
         found = network_layer(packet.link_type, data) if packet.link_type == _ETHERNET else None
         if found == (_ETHERNET_HEADER, ETHERTYPE_IPV4):
@@ -161,12 +189,12 @@ class Notices:
 
     def _icmp(self, by: bytes, data: bytes, place: Place) -> None:
         inner = data[8:]
-        if len(inner) < 24 or data[0] != 3 or inner[9] != _TCP:
+        if len(inner) < 24 or (data[0] != _UNREACHABLE and data[:2] != _EXPIRED) or inner[9] != _TCP:
             return
         quoted = inner[(inner[0] & 15) * 4 :]
         kind = _IPV4_KINDS.get(data[1], "unreachable")
         mtu = int.from_bytes(data[6:8], "big") if kind == "too_big" else None
-        self._error(kind, by, inner[12:16], inner[16:20], quoted, mtu, place)
+        self._error(kind, by, inner[12:16], inner[16:20], quoted, mtu, place, is_expired=data[:2] == _EXPIRED)
 
     def _icmpv6(self, by: bytes, to: bytes, data: bytes, place: Place) -> None:
         if len(data) < 24:
@@ -179,10 +207,10 @@ class Notices:
             self._note_request(by, data[8:24], place)
         elif data[0] == _ADVERTISEMENT:
             self._answers(host_text(data[8:24]), host_text(to), place)
-        elif data[0] in (1, 2) and len(data) >= 52 and data[14] == _TCP:
+        elif (data[0] in (1, 2) or data[:2] == _EXPIRED_V6) and len(data) >= 52 and data[14] == _TCP:
             kind: HostNoticeKind = "too_big" if data[0] == 2 else _IPV6_KINDS.get(data[1], "unreachable")
             mtu = int.from_bytes(data[4:8], "big") if kind == "too_big" else None
-            self._error(kind, by, data[16:32], data[32:48], data[48:], mtu, place)
+            self._error(kind, by, data[16:32], data[32:48], data[48:], mtu, place, is_expired=data[:2] == _EXPIRED_V6)
 
     def _error(
         self,
@@ -193,17 +221,20 @@ class Notices:
         quoted: bytes,
         mtu: int | None,
         place: Place,
+        *,
+        is_expired: bool,
     ) -> None:
         """`quoted` is the start of the TCP header that caused the error."""
         if kind == "rejected" and by == destination and (activity := self._observed.hosts.get(host_text(by))):
             activity.note(*place)  # ICMP is rate-limited, so the errors for other connections may be the only ones
-        if len(quoted) < 4 or opens_probe(quoted):
+        if len(quoted) < 4 or opens_probe(quoted) or source + destination + quoted[:4] in self._traceroutes:
             return
         host, port, requester = host_text(destination), int.from_bytes(quoted[2:4], "big"), host_text(source)
         if int.from_bytes(quoted[:2], "big") == self._recent_probe_port(requester, host, place.time_ns):
             return
         # Routers that predate RFC 1191 leave the MTU at 0.
-        self._events.append(HostNotice(kind, host, port, requester, host_text(by), place, place, 1, mtu or None))
+        notice = HostNotice(kind, host, port, requester, host_text(by), place, place, 1, mtu or None)
+        self._events.append(notice._replace(is_expired=is_expired))
 
     def _note_request(self, by: bytes, address: bytes, place: Place) -> None:
         key = requester, target = host_text(by), host_text(address)

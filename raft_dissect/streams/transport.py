@@ -294,7 +294,7 @@ class Transport:
         client = connection.client
         if client is None or connection.answered or now - connection.again.time_ns < _UNANSWERED_NS:
             return
-        if connection.given_up:
+        if connection.given_up or connection.is_traceroute:
             return
         connection.given_up = True
         if connection.attempts == 1 and self._observer.is_amid_refusals(client, connection.asked):
@@ -323,7 +323,7 @@ def _was_spurious(waits: Unacknowledged, acknowledging: Segment) -> bool:
 
 def _is_syn_overdue(connection: Connection) -> bool:
     """Whether SYNs have gone unanswered for long enough to report `asking`."""
-    return connection.again.time_ns - connection.asked.time_ns >= _ASKING_NS
+    return connection.again.time_ns - connection.asked.time_ns >= _ASKING_NS and not connection.is_traceroute
 
 
 def _last_of(direction: Direction) -> tuple[int, int]:

@@ -354,6 +354,8 @@ class HostNotice(NamedTuple):
 
     The host may have come back since then.
     """
+    is_expired: bool = False
+    """For `unreachable`, whether the packet's TTL ran out in transit."""
 
 
 ProcessEventKind = Literal["attached", "started", "exited", "connect_failed", "inspected"]

@@ -136,6 +136,8 @@ HOSTS = {
     "neighbour solicitation": ASKED_6,
     "neighbour advertisement": ANSWERED_6,
     "icmpv6": icmpv6(1, 3, FRAMES["ipv6"][14:]),
+    "ttl exceeded": icmp(11, 0, UNTAGGED[14:]),
+    "hop limit exceeded": icmpv6(3, 0, FRAMES["ipv6"][14:]),
     "too large": icmpv6(2, 0, FRAMES["ipv6"][14:], 1280),
 }
 """ARP, neighbour discovery and ICMP errors, which are captured on any port."""

@@ -71,7 +71,7 @@ _ALWAYS = {
         "voter-removed",
     ),
     "member list": ("27007-", "27014-", "35323-", "44031-"),
-    "IPv6": ("11225-", "15100-", "35620-", "s8-reorder10-canon-0.18.1.", "peer-drops-arp"),
+    "IPv6": ("11225-", "15100-", "35620-", "s8-reorder10-canon-0.18.1.", "peer-drops-arp", "routing-loop"),
     "drops": (
         "s9-canon0.18.1+cowsql",
         "clocks-differ.old-leader",

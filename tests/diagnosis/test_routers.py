@@ -66,3 +66,38 @@ def test_a_router_is_no_suspect_for_reporting_a_host_that_is_gone():
 def test_a_former_leader_whose_packets_never_leave_its_host_names_its_silent_gateway():
     line = output("health", "dead-gateway.former-leader")
     assert line.startswith("unknown: the gateway of server fd77:2::2, fd77:2::fe, answers no")
+
+
+def test_a_router_in_front_of_a_standby_is_named_as_for_a_voter():
+    line = output("health", "router-rejects-standby")
+    assert line.startswith("healthy")
+    assert "a firewall at fd77:1::fe rejects the connections from server fd77:1::1 to server fd77:4::4" in line
+
+
+def test_resets_with_another_ttl_than_the_peer_come_from_a_firewall_on_the_path():
+    """The router resets the packets for the port of 10.77.1.1. They have a TTL of 64, and that host's own have 63."""
+    line, report = (output(command, "router-resets-port") for command in ("health", "report"))
+    assert "a firewall on the path rejects the connections from server 10.77.3.3 to server 10.77.1.1" in line
+    assert "on its host" not in report
+
+
+def test_resets_that_have_not_passed_the_router_do_not_prove_that_a_server_is_down():
+    """The router resets all connections with 10.77.2.2, which keeps running."""
+    line = output("health", "router-resets-all")
+    assert "server 10.77.2.2 refuses connections" in line
+    assert "is down" not in line
+
+
+def test_resets_that_have_passed_the_router_prove_that_a_server_is_down():
+    assert "server 10.77.1.1 is down" in output("health", "down-behind-router")
+
+
+def test_the_router_at_which_packets_expire_in_a_loop_is_named():
+    """The members' router and 10.99.0.2 send the packets for 10.77.2.2 to each other."""
+    line = output("health", "routing-loop")
+    assert "packets for server 10.77.2.2 exceed their TTL at router 10.99.0.2: check for a routing loop" in line
+
+
+def test_a_traceroute_to_the_port_of_a_member_is_no_fault():
+    """The leader's host sends SYNs with hop limits of 1 and 2 to a follower, as `mtr --tcp` does."""
+    assert output("health", "traceroute").startswith("healthy")

@@ -102,6 +102,14 @@ def test_an_icmp_error_about_a_probe_is_no_evidence() -> None:
     assert len(emitted([probe, icmp(3, 13, syn(ONE, ROUTER))])) == 1
 
 
+def test_a_packet_that_expires_in_transit_is_unreachable_unless_it_is_a_traceroute() -> None:
+    expired = icmp(11, 0, syn(ONE, TWO)), icmpv6(3, 0, syn(ONE_6, TWO_6))
+    assert [found[:2] for found in emitted(expired)] == [("unreachable", TWO), ("unreachable", TWO_6)]
+    traced = ipv4(ONE, TWO, tcp(Address(ONE, 40000), Address(TWO, 9001), 1, 0, SYN, b"", options=b"\x02\x04\x05\xb4"))
+    with_low_ttl = ASKED[:12] + b"\x08\x00" + traced[:8] + b"\x03" + traced[9:]
+    assert emitted([with_low_ttl, expired[0]]) == []
+
+
 def test_unresolved_is_detected_in_a_cooked_capture() -> None:
     cooked = bytearray(linux_sll(ASKED[14:]))
     cooked[14:16] = b"\x08\x06"
@@ -158,7 +166,7 @@ def test_an_icmp_error_names_its_connection(frame: bytes, kind: str, mtu: int | 
 
 def test_other_icmp_is_ignored() -> None:
     udp = ipv4(ONE, TWO, bytes(8), protocol=17)
-    assert emitted([icmp(8, 0, syn(ONE, TWO)), icmp(11, 0, syn(ONE, TWO)), icmp(3, 1, udp)]) == []
+    assert emitted([icmp(8, 0, syn(ONE, TWO)), icmp(11, 1, syn(ONE, TWO)), icmp(3, 1, udp)]) == []
 
 
 @pytest.mark.parametrize(

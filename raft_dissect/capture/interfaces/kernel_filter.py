@@ -67,10 +67,10 @@ _ICMP, _TCP, _FRAGMENT, _ICMPV6 = 1, 6, 44, 58
 _EXTENSIONS = (0, 43, 51, 60)
 """IPv6 extension headers that may precede TCP: hop-by-hop options, routing, authentication, destination options."""
 _IPV6_HEADER = 40
-_UNREACHABLE = 3
-"""ICMP Destination Unreachable, which also covers firewalls and "fragmentation needed"."""
-_ERRORS_V6 = (1, 2)
-"""ICMPv6 Destination Unreachable and Packet Too Big."""
+_UNREACHABLE, _TIME_EXCEEDED = 3, 11
+"""ICMP types. Destination Unreachable also covers firewalls and "fragmentation needed"."""
+_ERRORS_V6 = (1, 2, 3)
+"""ICMPv6 Destination Unreachable, Packet Too Big and Time Exceeded."""
 _NEIGHBOURS = (135, 136)
 """Neighbor Solicitation and Neighbor Advertisement."""
 _ICMP_HEADER = 8
@@ -278,7 +278,9 @@ def _icmp() -> list[Line]:
         Instruction(_A_PLUS_X),
         Instruction(_X_IS_A),
         Instruction(_A_BYTE_BEHIND_X, 0),
+        Instruction(_IF_EQUAL, _TIME_EXCEEDED, if_true="error of icmp"),
         Instruction(_IF_EQUAL, _UNREACHABLE, if_false="nothing"),
+        "error of icmp",
         Instruction(_A_BYTE_BEHIND_X, _ICMP_HEADER + 9),
         Instruction(_IF_EQUAL, _TCP, if_true="all", if_false="nothing"),
         "icmpv6",

@@ -108,7 +108,7 @@ class LinkFault(NamedTuple):
     size: int | None = None
     """Payload size in bytes of the smallest segment that was never acknowledged; None if an empty segment was lost."""
     by: str | None = None
-    """The host that sent the ICMP errors or the resets."""
+    """The host that sent the ICMP errors or the resets. A firewall on the path does not reveal itself in a reset."""
     loss_rate: float | None = None
     """The fraction of segments that were lost, from 0 to 1."""
     raft_flows: bool = False
@@ -132,9 +132,9 @@ class LinkFault(NamedTuple):
         return self.kind == "rejected" or self.is_selective
 
     @property
-    def middlebox(self) -> str | None:
-        """The host on the path that rejected the attempts; None if none identified itself."""
-        return None if self.is_by_receiver else self.by
+    def is_by_middlebox(self) -> bool:
+        """Whether a host on the path rejected the attempts."""
+        return (self.is_reset or self.by is not None) and not self.is_by_receiver
 
     @property
     def may_be_mtu(self) -> bool:

@@ -127,6 +127,8 @@ class Unreached(NamedTuple):
     """Whether the latest of those failed with EACCES or EPERM: by a rule on its own host, or by an ICMPv6 error."""
     is_reset: bool = False
     """Whether these are refusals that count as `rejected`, because a firewall sent them."""
+    is_expired: bool = False
+    """Whether the TTL of an attempt ran out in transit, as it does in a routing loop."""
 
     @property
     def is_denied(self) -> bool:

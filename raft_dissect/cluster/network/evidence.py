@@ -263,6 +263,15 @@ class Evidence:
         """Whether the former holder of an address sends unanswered neighbour requests for it."""
         return self.confirmed_ns(host) < self._observations.hardware.disowned_ns.get(host, 0)
 
+    def has_foreign_resets(self, address: str) -> bool:
+        """Whether the resets from an address have another TTL than the packets of its host."""
+        return self._observations.arrivals.has_foreign_resets(split(address)[0])
+
+    def may_have_gateway_resets(self, address: str) -> bool:
+        """Whether the resets from an address seem to originate at the router that leads to another member."""
+        host = split(address)[0]
+        return self._observations.arrivals.may_have_gateway_resets(host, self.directory.by_host.keys() - {host})
+
     def ignored_by(self, name: ServerName, since_ns: int, until_ns: int) -> list[ServerName]:
         """Return the servers and hosts whose neighbour replies had no effect on a server's host in a period."""
         requests = self._observations.neighbours

@@ -104,7 +104,7 @@ class Reachability:
         unreached = Unreached(
             "", "", kind, address, notice.times, notice.place, notice.last, None, alive, None, None, by, notice.mtu
         )
-        self._add(key, unreached)
+        self._add(key, unreached._replace(is_expired=notice.is_expired))
 
     def _previous_attempt(
         self, key: tuple[str, str, int | None], place: Place, last_seen_ns: int | None
@@ -140,7 +140,8 @@ class Reachability:
             earlier = (place for place in (old.previous, old.last, new.place) if place and place < joined.last)
             previous = max(earlier, default=None)
             joined = joined._replace(alive=old.alive or new.alive, heard=old.heard, size=size, previous=previous)
-            kept[kept.index(old)] = joined._replace(by=new.by or old.by)  # a system call does not show the sender
+            error = new if new.by else old  # a system call does not show the ICMP error
+            kept[kept.index(old)] = joined._replace(by=error.by, is_expired=error.is_expired)
         trim(self._found, _MAX_PAIRS)
         trim(self._last_seen, _MAX_PAIRS)
         trim(self._counted, _MAX_PAIRS)

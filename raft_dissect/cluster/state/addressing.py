@@ -350,6 +350,8 @@ class _Address:
         active = (lost.alive or self._is_active(self._host, lost.place) for lost in failures)
         if not (":" in self._host and evidence.sees_tcp and any(active)) or self._is_exchanging(failures[0].place):
             return False
+        if any(lost.is_expired for lost in failures):
+            return False  # the attempts never reached the link of the address
         others = (host for claim in self._claims[-1:] for host in evidence.hosts_at(claim.mac) if host != self._host)
         firsts = (claim for host in others if subnet(host) == subnet(self._host) for claim in evidence.claims(host)[:1])
         since_ns = confirmed_ns - thresholds.IN_FLIGHT_NS

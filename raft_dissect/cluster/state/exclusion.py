@@ -15,7 +15,7 @@ from raft_dissect.util.addresses import split
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, Unreached
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
 
@@ -25,7 +25,7 @@ def without_exclusions(failures: Sequence[Unreached], facts: ClusterFacts, evide
     proven, running = _exclusions(failures, facts, evidence)
     kept = (lost for lost in failures if lost in proven or not _may_share_rule(lost, running))
     certain = (lost for lost in kept if lost not in proven or not _may_hide_claim(lost, evidence))
-    return [_as_rejection(lost) if lost in proven else lost for lost in certain]
+    return [_as_rejection(lost, evidence) if lost in proven else lost for lost in certain]
 
 
 def without_excluded_probes(view: HostView, facts: ClusterFacts, evidence: Evidence) -> HostView:
@@ -34,7 +34,12 @@ def without_excluded_probes(view: HostView, facts: ClusterFacts, evidence: Evide
     proven, running = ({lost.receiver for lost in each} for each in _exclusions(own, facts, evidence))
     refusing = {name for name, probe in view.probes if probe.outcome == "refused" and name != view.server}
     omitted = refusing & proven | (refusing - running if running else set())
+    omitted |= {name for name, probe in view.probes if name in refusing and _may_be_gateway(name, evidence)}
     return view._replace(probes=tuple((name, probe) for name, probe in view.probes if name not in omitted))
+
+
+def _may_be_gateway(name: ServerName, evidence: Evidence) -> bool:
+    return any(map(evidence.may_have_gateway_resets, evidence.directory.addresses(name)))
 
 
 def _exclusions(
@@ -88,5 +93,6 @@ def _may_share_rule(lost: Unreached, running: Sequence[Unreached]) -> bool:
     )
 
 
-def _as_rejection(refusal: Unreached) -> Unreached:
-    return refusal._replace(kind="rejected", by=split(refusal.address)[0], is_reset=True)
+def _as_rejection(refusal: Unreached, evidence: Evidence) -> Unreached:
+    by = None if evidence.has_foreign_resets(refusal.address) else split(refusal.address)[0]
+    return refusal._replace(kind="rejected", by=by, is_reset=True)

@@ -209,8 +209,9 @@ def _ipv6_header(source: bytes, destination: bytes, protocol: int, length: int, 
 def _ipv6_packet(ipv4: bytes) -> bytes:
     size, total, protocol = (ipv4[0] & 15) * 4, int.from_bytes(ipv4[2:4], "big"), ipv4[9]
     payload, length = ipv4[size : total or None], max(total - size, 0)
-    if protocol == _ICMP and payload[0] == 3:
-        payload = bytes(_ICMPV6_ERRORS[payload[1]]) + bytes(4) + payload[6:8] + _ipv6_packet(payload[8:])
+    if protocol == _ICMP and payload[0] in (3, 11):
+        type_and_code = _ICMPV6_ERRORS[payload[1]] if payload[0] == 3 else (3, payload[1])  # 11 is "time exceeded"
+        payload = bytes(type_and_code) + bytes(4) + payload[6:8] + _ipv6_packet(payload[8:])
         protocol, length = _ICMPV6, len(payload)
     return _ipv6_header(_packed_ipv6(ipv4[12:16]), _packed_ipv6(ipv4[16:20]), protocol, length, ipv4[8]) + payload
 

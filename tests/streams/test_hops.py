@@ -1,0 +1,44 @@
+"""What the TTL of a reset shows about its sender."""
+
+import pytest
+
+from raft_dissect.observed.hops import Arrival, Arrivals
+
+ROUTER, OTHER = b"router", b"bridge"
+
+
+def arrivals(own=(), resets=(), peer=()):
+    found = Arrivals()
+    for host, seen, is_reset in (("server", own, False), ("server", resets, True), ("peer", peer, False)):
+        for ttl, mac in seen:
+            found.note(host, Arrival(ttl, mac), is_reset=is_reset)
+    return found
+
+
+@pytest.mark.parametrize(
+    ("own", "resets", "is_foreign"),
+    [
+        pytest.param([63], [63], False, id="same path"),
+        pytest.param([63], [64], True, id="first router"),
+        pytest.param([52], [53], False, id="parallel paths"),
+        pytest.param([52], [244], True, id="other initial TTL"),
+        pytest.param([64], [64, 63], False, id="captured before and after a router"),
+        pytest.param([], [64], False, id="nothing to compare"),
+    ],
+)
+def test_a_reset_is_foreign_if_its_path_is_clearly_not_that_of_the_host(own, resets, is_foreign):
+    found = arrivals([(ttl, ROUTER) for ttl in own], [(ttl, ROUTER) for ttl in resets])
+    assert found.has_foreign_resets("server") == is_foreign
+
+
+@pytest.mark.parametrize(
+    ("own", "peer", "is_suspect"),
+    [
+        pytest.param([], (63, ROUTER), True, id="the router decrements the peer's TTL"),
+        pytest.param([], (64, ROUTER), False, id="a cloud's router does not"),
+        pytest.param([], (63, OTHER), False, id="the peer is behind another router"),
+        pytest.param([(64, ROUTER)], (63, ROUTER), False, id="the server's own packets arrive like that"),
+    ],
+)
+def test_a_reset_with_its_initial_ttl_may_be_the_gateways(own, peer, is_suspect):
+    assert arrivals(own, [(64, ROUTER)], [peer]).may_have_gateway_resets("server", ["peer"]) == is_suspect
