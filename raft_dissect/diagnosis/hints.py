@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts.hosts import YOUNG_SECONDS
 from raft_dissect.cluster.state.hosts import is_sending
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.thresholds import MIN_LOSS_RATE, MIN_LOSSES, RETRY_NS, STABLE_NS, STARTING_NS
 from raft_dissect.diagnosis.blocked import exclusions, rejections_on_path
 from raft_dissect.diagnosis.drops import kernel_faults, kernel_filters
@@ -262,6 +263,12 @@ def _failing_joins(view: HostView) -> Iterator[Step]:
         yield Step(
             f"{server(view.server)} listens only on {own.hosts[0]}, and connections from {caller} are refused",
             f"if that host is joining, {leave_loopback(own)}",
+        )
+    # In a complete cluster, the firewall is more likely meant to keep that host out.
+    if (caller := attempts.blocked_outsider) and len(view.facts.members) < USUAL_VOTERS:
+        yield Step(
+            f"connections from the unlisted host {caller} are dropped or rejected",
+            f"if that host is joining, allow it in the firewall of {server(view.server)}",
         )
     if caller := attempts.untrusted_outsider:
         yield Step(

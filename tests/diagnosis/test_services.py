@@ -136,7 +136,7 @@ def test_loss_that_is_proven_on_one_link_blames_neither_end():
 
 
 def test_a_healthy_cluster_mentions_its_slow_network(monkeypatch):
-    monkeypatch.setattr("raft_dissect.cluster.state.host_doubts._losses", lambda _: None)
+    monkeypatch.setattr("raft_dissect.cluster.state.host_doubts._losses", lambda *_: None)
     line = run("health", str(SERVICES / "lossy-links.pcapng.xz")).out
     assert line.startswith("healthy")
     assert "round-trip time from server 10.77.0.1" in line

@@ -45,6 +45,8 @@ class EncryptedAnalysis:
         self._clusters = clusters
         self._observations = observations
         self.hosts: set[str] = set()
+        self.first_hosts: frozenset[str] = frozenset()
+        """The hosts that the cluster was recognized by, without those that they merely connect to."""
         self.ports: set[int] = set()
         self.directory = Directory()
         self.inspected: Inspected | None = None
@@ -65,6 +67,7 @@ class EncryptedAnalysis:
     ) -> None:
         """Set the cluster's current hosts and ports, and the bulk `transfers` found in the capture."""
         self.hosts, self.ports, self.is_confirmed = hosts, ports, is_confirmed
+        self.first_hosts = frozenset(hosts)
         links = () if traffic is None else traffic.attributed()
         self._links = [link for link in links if link.sender in hosts and link.receiver.port in ports]
         self._interval_ns, _ = heartbeat(self._links)

@@ -65,11 +65,20 @@ class EncryptedClusters:
     ) -> Sequence[Unreadable]:
         """Return the clusters at `end_ns`. A host that names its cluster makes guesses from failures unnecessary."""
         found = self._in_packets(observations, traffic, end_ns)
+        if inspected is not None:
+            found = [each for each in found if each.is_confirmed or self._involves_peer(each, inspected)]
         if assign(inspected, found) or inspected is None:
             return found
         self._from_list = self._from_list or ListedAnalysis(inspected)
         self._from_list.inspected = inspected
         return [*(analysis for analysis in found if analysis.is_confirmed), self._from_list]
+
+    def _involves_peer(self, guess: EncryptedAnalysis, inspected: Inspected) -> bool:
+        """Whether a guess may rest on more than other programs: it has a listed peer, or the server's own attempts."""
+        own = {found.facts.own.address for found in inspected.inspections if found.facts.own}
+        peers = {host for member in inspected.members if member.address not in own for host in hosts_of(member)}
+        is_traced = any(lost.traced and lost.sender in guess.hosts for lost in inspected.unreached)
+        return is_traced or not inspected.members or not peers.isdisjoint(guess.first_hosts)
 
     def _in_packets(
         self, observations: Observations, traffic: EncryptedTraffic | None, end_ns: int

@@ -125,6 +125,8 @@ class ClusterFacts(NamedTuple):
     """The seconds of each long wait for a statement in the current term, during a check of the hosts."""
     from_outside: tuple[Unreached, ...] = ()
     """Repeated, failed attempts to connect to a server, from hosts that are not known to be members."""
+    strangers: tuple[ServerName, ...] = ()
+    """The hosts that are known not to be members, although a member's host connects to the cluster's port there."""
 
     @property
     def former_names(self) -> set[ServerName]:

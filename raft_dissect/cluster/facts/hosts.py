@@ -44,6 +44,8 @@ class Attempts(NamedTuple):
     """Whether a voter keeps opening connections to LXD or Incus peers, and none of them lasts."""
     refused_outsider: str | None = None
     """If the server listens only on loopback: a host that is no member, and is refused at the same port."""
+    blocked_outsider: str | None = None
+    """A host that is no member, and whose connections the server's host keeps dropping or rejecting."""
     untrusted_outsider: str | None = None
     """A host that is no member, and whose TLS handshakes are all aborted after a certificate was presented."""
     untrusted_peers: tuple[ServerName, ...] = ()

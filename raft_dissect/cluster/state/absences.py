@@ -170,7 +170,7 @@ def _suspects(facts: ClusterFacts, evidence: Evidence) -> list[ServerName]:
     names += [view.server for view in facts.hosts if view.server is not None]
     if evidence.sees_tls_hellos:
         names += [listener for _, listener, route in evidence.contacts if route.timelines("stalled")]
-    return [name for name in dict.fromkeys(names) if name not in facts.former_names]
+    return [name for name in dict.fromkeys(names) if name not in facts.former_names and name not in facts.strangers]
 
 
 def _until_ns(absence: Absence | Episode) -> int:

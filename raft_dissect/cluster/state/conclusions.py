@@ -17,6 +17,7 @@ from raft_dissect.cluster.state.links import link_faults, outages, responses_are
 from raft_dissect.cluster.state.newcomers import newcomers
 from raft_dissect.cluster.state.observer import capture_point, is_one_way, observable_attempts
 from raft_dissect.cluster.state.rosters import with_inspected_roster, with_rosters
+from raft_dissect.cluster.state.strangers import without_strangers
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -46,7 +47,7 @@ def concluded(
     if inspected is not None:
         facts = with_inspected_roster(facts, evidence.directory, inspected)
         facts = facts._replace(hosts=host_views(facts, evidence, inspected), confirmed=True)
-        facts = without_refuted_restarts(facts)
+        facts = without_strangers(without_refuted_restarts(facts), evidence)
     evidence.vantage = capture_point(facts, evidence)
     facts = facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp)
     facts = facts._replace(confirmed=facts.confirmed or bool(facts.rosters), newcomers=(*newcomers(facts, evidence),))

@@ -61,7 +61,7 @@ def handshake_failures(facts: ClusterFacts, evidence: Evidence) -> list[Handshak
     pairs: dict[frozenset[ServerName], list[AbortedHandshake]] = {}
     for client, server, route in evidence.visits if evidence.sees_aborts else ():
         aborts = (abort for abort in route.aborts if evidence.since_ns <= abort.place.time_ns <= evidence.end.time_ns)
-        if client != server and route.aborts:
+        if client != server and route.aborts and server not in facts.strangers:
             pairs.setdefault(frozenset((client, server)), []).extend(
                 AbortedHandshake(abort, client, server) for abort in aborts
             )

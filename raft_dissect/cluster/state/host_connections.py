@@ -144,6 +144,7 @@ def _attempts(
     tried += [failure for failure in failures if failure[0] in callers - {*here, *peers} and failure[1] in here]
     refused = (sender for sender, host, kind in failures if kind == "refused" and host not in (sender, *here, *peers))
     outsiders = (sender for sender in refused if sender not in peers and not is_loopback(sender))
+    blocked = (sender for sender, host, kind in failures if host in here and kind in ("unanswered", "rejected"))
     aborted = _aborted(port, observations)
     untrusted = {client for client, listener in aborted if listener in here}
     either_way = untrusted | {listener for client, listener in aborted if client in here}
@@ -152,6 +153,7 @@ def _attempts(
         other_host=next((host for _, host, _ in tried if host not in here and host not in peers), None),
         is_turned_away=own.role == "voter" and _is_turned_away(view, here, peers, observations, end_ns),
         refused_outsider=next(outsiders, None) if view.is_on_loopback else None,
+        blocked_outsider=min({*blocked} - {*here, *peers, *callers}, default=None),
         untrusted_outsider=min(untrusted - {*here, *peers}, default=None),
         untrusted_peers=tuple(dict.fromkeys(name for host, name in peers.items() if host in either_way - here)),
         is_resetting=any(lost.sender in routed and split(lost.address)[0] in here for lost in resets),

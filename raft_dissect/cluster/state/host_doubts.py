@@ -57,7 +57,7 @@ def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
         _errors(leader, evidence),
         *(_seemingly_failing(facts, view, leader) for view in facts.hosts),
         *missed,
-        _losses(evidence),
+        _losses(facts, evidence),
         stalls,
         *(_slow_snapshots(view, facts, evidence) for view in facts.hosts),
         *starved,
@@ -223,11 +223,12 @@ def _silences(leadership: Leadership, facts: ClusterFacts, evidence: Evidence) -
     return WriteDoubt("unheard", max(longest.values())) if others else WriteDoubt("silent", longest[name], name)
 
 
-def _losses(evidence: Evidence) -> WriteDoubt | None:
+def _losses(facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
     """Return a doubt if all links together lose segments so often that a longer watch may prove packet loss."""
     end_ns = evidence.end.time_ns
     recent = range(end_ns - thresholds.STABLE_NS, end_ns)
-    losses = [loss for _, _, route in evidence.contacts for loss in route.losses if loss.place.time_ns in recent]
+    routes = (route for _, listener, route in evidence.contacts if listener not in facts.strangers)
+    losses = [loss for route in routes for loss in route.losses if loss.place.time_ns in recent]
     if loss_rate(losses, LOSSY_SECONDS) is None:
         return None
     return WriteDoubt("loss", (end_ns - min(losses).place.time_ns) / 1e9)

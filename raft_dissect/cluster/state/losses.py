@@ -27,7 +27,7 @@ def lossy_links(facts: ClusterFacts, evidence: Evidence) -> list[LinkFault]:
     """Return the links that lost a noticeable share of their segments at random."""
     by_link: dict[tuple[ServerName, ServerName], list[Loss]] = {}
     for client, listener, route in evidence.contacts:
-        for loss in route.losses:
+        for loss in () if listener in facts.strangers else route.losses:
             if evidence.since_ns <= loss.place.time_ns <= evidence.end.time_ns:
                 by_link.setdefault((client, listener) if loss.by_client else (listener, client), []).append(loss)
     found = (_lossy(*link, run, evidence.end) for link, losses in by_link.items() for run in _runs(sorted(losses)))
