@@ -39,3 +39,18 @@ def test_a_sole_member_that_rejects_a_stranger_is_healthy_and_mentions_a_join():
     line = output("health", "visitor-rejected.sole-voter")
     assert line.startswith("healthy")
     assert "10.77.0.254 are dropped or rejected: if that host is joining, allow it in the firewall" in line
+
+
+def test_a_floating_address_is_no_member_whose_address_was_taken():
+    """10.77.0.100 moves from member to member, and the leader's host keeps connecting to it."""
+    assert output("health", "floating-address").startswith("healthy")
+    line = output("health", "floating-address.down")
+    assert "server 10.77.0.1 is down" in line
+    assert "10.77.0.100" not in line
+
+
+def test_a_member_without_a_leader_does_not_advise_bringing_back_a_stranger():
+    """The other two voters are paused. Only `curl` connects to the stranger, not the traced server."""
+    line = output("health", "stranger-hung.leaderless")
+    assert "server 10.77.0.2 is hung" in line
+    assert "10.77.0.254" not in line

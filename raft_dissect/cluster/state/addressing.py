@@ -229,7 +229,7 @@ class _Address:
         evidence = self._evidence
         names = {name for client, listener, _ in evidence.contacts for name in (client, listener)}
         names |= {server.name for server in self._facts.servers} | {failure.sender for failure in self._failures}
-        hosts = {host for name in names - {self._name} for host in evidence.hosts(name)}
+        hosts = {host for name in names - {self._name, *self._facts.strangers} for host in evidence.hosts(name)}
         hosts |= {host for listed in evidence.member_lists for member in listed.members for host in hosts_of(member)}
         return {
             host: claim.mac

@@ -40,6 +40,8 @@ def concluded(
     may be omitted.
     """
     recent_ns = 0 if since_ns is None else since_ns - thresholds.RECENT_NS
+    if inspected is not None:
+        facts = without_strangers(facts, evidence, inspected)
     if facts.unresolved:
         facts = with_sought_members(facts, evidence)
     diverted = () if inspected is None else inspected.diverted_hosts
@@ -47,7 +49,7 @@ def concluded(
     if inspected is not None:
         facts = with_inspected_roster(facts, evidence.directory, inspected)
         facts = facts._replace(hosts=host_views(facts, evidence, inspected), confirmed=True)
-        facts = without_strangers(without_refuted_restarts(facts), evidence)
+        facts = without_refuted_restarts(facts)
     evidence.vantage = capture_point(facts, evidence)
     facts = facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp)
     facts = facts._replace(confirmed=facts.confirmed or bool(facts.rosters), newcomers=(*newcomers(facts, evidence),))
