@@ -111,6 +111,7 @@ class Notices:
         self._note_macs(packet, segment)
         ttl = self.arrived(packet, segment)
         if ttl is None or ttl > _TRACEROUTE_TTL or segment.flags != SYN:
+            self._traceroutes.pop(segment.key, None)  # its port may be reused
             return False
         put(self._traceroutes, segment.key, None, _MAX_ASKED)
         return True

@@ -108,6 +108,8 @@ def test_a_packet_that_expires_in_transit_is_unreachable_unless_it_is_a_tracerou
     traced = ipv4(ONE, TWO, tcp(Address(ONE, 40000), Address(TWO, 9001), 1, 0, SYN, b"", options=b"\x02\x04\x05\xb4"))
     with_low_ttl = ASKED[:12] + b"\x08\x00" + traced[:8] + b"\x03" + traced[9:]
     assert emitted([with_low_ttl, expired[0]]) == []
+    reused = ASKED[:12] + b"\x08\x00" + traced
+    assert len(emitted([with_low_ttl, reused, expired[0]], step_ns=600 * SECOND)) == 1
 
 
 def test_unresolved_is_detected_in_a_cooked_capture() -> None:
