@@ -346,3 +346,10 @@ def test_own_resets_do_not_implicate_the_address_of_a_peer_whose_later_packets_w
     found = line("outbound-resets-with-drops")
     assert "server 10.77.0.1 cannot connect to servers" in found
     assert "does not respond at its address" not in found
+
+
+def test_a_follower_whose_kernel_is_retransmitting_to_the_leader_is_not_unresponsive():
+    """The firewall of the leader has just stopped dropping packets. The responses of 10.77.0.3 still wait in TCP."""
+    events = run("events", str(TEST_DATA / "services/responses-in-backoff.pcapng.xz")).out
+    assert "Connection attempts from server 10.77.0.3 to server 10.77.0.1 got no response" in events
+    assert "unresponsive" not in events

@@ -328,8 +328,11 @@ def _is_undelivered(episode: Episode, outages: Sequence[Outage], evidence: Evide
 def _is_retransmitting(episode: Episode, facts: ClusterFacts) -> bool:
     """Whether a seemingly hung server began to retransmit as it fell silent, so that its messages wait in TCP.
 
-    No outage shows this if the lost data never reached a traced receiver.
+    No outage shows this if the lost data never reached a traced receiver, or during TCP's backoff.
     """
+    stuck = (peer for view in facts.hosts if view.server == episode.server for peer in view.unacknowledging)
+    if episode.ended is None and facts.current_leader is not None and facts.current_leader.leader in stuck:
+        return True
     if "link answered" not in episode.attempts:
         return False
     first_ns, pause_ns = episode.begun.time_ns, facts.timing.pause_ns
