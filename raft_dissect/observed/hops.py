@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from raft_dissect.util.bounded import put
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+_Key = TypeVar("_Key")
+
 _INITIAL_TTLS = (64, 128, 255)
-_MAX_HOSTS = 4096
+_MAX_SOURCES = 4096
 _MAX_ARRIVALS = 8
 
 
@@ -29,30 +31,37 @@ class Arrival(NamedTuple):
 
 
 class Arrivals:
-    """The ways in which the resets, and some other packets, of each source address arrived."""
+    """The ways in which the resets from each port, and some other packets from each host, arrived."""
 
     def __init__(self) -> None:
-        self._resets: dict[str, tuple[Arrival, ...]] = {}
+        self._resets: dict[tuple[str, int], tuple[Arrival, ...]] = {}
         self._others: dict[str, tuple[Arrival, ...]] = {}
 
-    def note(self, host: str, arrival: Arrival, *, is_reset: bool) -> None:
-        """Record a packet from a host."""
-        known = self._resets if is_reset else self._others
-        earlier = known.get(host, ())
-        if arrival not in earlier:
-            put(known, host, (*earlier[1 - _MAX_ARRIVALS :], arrival), _MAX_HOSTS)
+    def note(self, host: str, arrival: Arrival) -> None:
+        """Record a packet other than a reset."""
+        _add(self._others, host, arrival)
 
-    def has_foreign_resets(self, host: str) -> bool:
+    def note_reset(self, host: str, port: int, arrival: Arrival) -> None:
+        """Record a reset. A firewall may forge those of one port, while the host itself resets other connections."""
+        _add(self._resets, (host, port), arrival)
+
+    def has_foreign_resets(self, host: str, port: int) -> bool:
         """Whether another machine sent all resets from an address. Parallel paths can differ by a few hops."""
-        pairs = [(reset, own) for reset in self._resets.get(host, ()) for own in self._others.get(host, ())]
+        pairs = [(reset, own) for reset in self._resets.get((host, port), ()) for own in self._others.get(host, ())]
         return bool(pairs) and all(2 * abs(reset.ttl - own.ttl) > own.hops for reset, own in pairs)
 
-    def may_have_gateway_resets(self, host: str, peers: Iterable[str]) -> bool:
+    def may_have_gateway_resets(self, host: str, port: int, peers: Iterable[str]) -> bool:
         """Whether the resets from an address passed no router, although they came from the router to some peers.
 
         That is no proof: a cloud's router decrements the TTL only for distant networks.
         """
-        resets = self._resets.get(host, ())
+        resets = self._resets.get((host, port), ())
         routers = {own.mac for peer in peers for own in self._others.get(peer, ()) if own.mac and own.hops}
         is_from_router = all(reset.mac in routers and not reset.hops for reset in resets)
         return bool(resets) and is_from_router and {*resets}.isdisjoint(self._others.get(host, ()))
+
+
+def _add(known: dict[_Key, tuple[Arrival, ...]], key: _Key, arrival: Arrival) -> None:
+    earlier = known.get(key, ())
+    if arrival not in earlier:
+        put(known, key, (*earlier[1 - _MAX_ARRIVALS :], arrival), _MAX_SOURCES)

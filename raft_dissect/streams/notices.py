@@ -12,7 +12,7 @@ from raft_dissect.observed.hardware import Claim
 from raft_dissect.observed.hops import Arrival
 from raft_dissect.streams.directions import UNKNOWN
 from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, below_network, network_layer
-from raft_dissect.streams.segments import RST, SYN, host_of, host_text, opens_probe
+from raft_dissect.streams.segments import RST, SYN, host_of, host_text, opens_probe, ports_of
 from raft_dissect.util.bounded import put, trim
 from raft_dissect.values import HostNotice, Place
 from raft_dissect.wire.icmp import IPV4_REJECTIONS, IPV6_REJECTIONS
@@ -117,16 +117,23 @@ class Notices:
         return True
 
     def arrived(self, packet: Packet, segment: Segment) -> int | None:
-        """Record the TTL of a packet, and return it; None if the packet is synthesized, or inside a tunnel."""
+        """Record the TTL of a packet, and return it; None if it is inside a tunnel, or may not be the original.
+
+        A packet with traced plaintext has a new IP header, and no MAC address. A SYN has no plaintext.
+        """
         data, source = packet.data, host_of(segment.key)
+        mac = data[6:12] if packet.link_type == _ETHERNET else b""
         found = network_layer(packet.link_type, data)
-        if isinstance(found, str) or segment.has_synthesized_header:
+        if isinstance(found, str) or segment.has_synthesized_header or not (any(mac) or segment.flags & SYN):
             return None
         ttl_at, source_at = (found[0] + 8, found[0] + 12) if len(source) == 4 else (found[0] + 7, found[0] + 8)
         if not data.startswith(source, source_at):
             return None
-        arrival = Arrival(data[ttl_at], data[6:12] if packet.link_type == _ETHERNET else b"")
-        self._observed.arrivals.note(host_text(source), arrival, is_reset=bool(segment.flags & RST))
+        arrival = Arrival(data[ttl_at], mac)
+        if segment.flags & RST:
+            self._observed.arrivals.note_reset(host_text(source), ports_of(segment.key)[0], arrival)
+        else:
+            self._observed.arrivals.note(host_text(source), arrival)
         return arrival.ttl
 
     def _note_macs(self, packet: Packet, segment: Segment) -> None:

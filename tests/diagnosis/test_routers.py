@@ -88,6 +88,18 @@ def test_resets_that_have_not_passed_the_router_do_not_prove_that_a_server_is_do
     assert "is down" not in line
 
 
+def test_the_resets_that_a_peer_sends_from_other_ports_do_not_hide_the_forged_ones():
+    """The router resets the packets for the port of node2, which resets some of its own client connections."""
+    line = output("health", "router-resets-port.probed")
+    assert "a firewall on the path rejects the connections from server node1 to server node2" in line
+
+
+def test_the_ttl_of_a_packet_with_traced_plaintext_is_no_evidence():
+    """The same fault at the leader, where some of the connections of node2 first show in such packets."""
+    line = output("health", "router-resets-port.leader")
+    assert "a firewall on the path rejects the connections from server node3 to server node2" in line
+
+
 def test_resets_that_have_passed_the_router_prove_that_a_server_is_down():
     assert "server 10.77.1.1 is down" in output("health", "down-behind-router")
 

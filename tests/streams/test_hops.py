@@ -9,9 +9,11 @@ ROUTER, OTHER = b"router", b"bridge"
 
 def arrivals(own=(), resets=(), peer=()):
     found = Arrivals()
-    for host, seen, is_reset in (("server", own, False), ("server", resets, True), ("peer", peer, False)):
+    for host, seen in (("server", own), ("peer", peer)):
         for ttl, mac in seen:
-            found.note(host, Arrival(ttl, mac), is_reset=is_reset)
+            found.note(host, Arrival(ttl, mac))
+    for ttl, mac in resets:
+        found.note_reset("server", 9000, Arrival(ttl, mac))
     return found
 
 
@@ -28,7 +30,7 @@ def arrivals(own=(), resets=(), peer=()):
 )
 def test_a_reset_is_foreign_if_its_path_is_clearly_not_that_of_the_host(own, resets, is_foreign):
     found = arrivals([(ttl, ROUTER) for ttl in own], [(ttl, ROUTER) for ttl in resets])
-    assert found.has_foreign_resets("server") == is_foreign
+    assert found.has_foreign_resets("server", 9000) == is_foreign
 
 
 @pytest.mark.parametrize(
@@ -41,4 +43,4 @@ def test_a_reset_is_foreign_if_its_path_is_clearly_not_that_of_the_host(own, res
     ],
 )
 def test_a_reset_with_its_initial_ttl_may_be_the_gateways(own, peer, is_suspect):
-    assert arrivals(own, [(64, ROUTER)], [peer]).may_have_gateway_resets("server", ["peer"]) == is_suspect
+    assert arrivals(own, [(64, ROUTER)], [peer]).may_have_gateway_resets("server", 9000, ["peer"]) == is_suspect

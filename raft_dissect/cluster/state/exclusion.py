@@ -15,7 +15,7 @@ from raft_dissect.util.addresses import split
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
+    from raft_dissect.cluster.facts import ClusterFacts, Unreached
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
 
@@ -34,12 +34,7 @@ def without_excluded_probes(view: HostView, facts: ClusterFacts, evidence: Evide
     proven, running = ({lost.receiver for lost in each} for each in _exclusions(own, facts, evidence))
     refusing = {name for name, probe in view.probes if probe.outcome == "refused" and name != view.server}
     omitted = refusing & proven | (refusing - running if running else set())
-    omitted |= {name for name, probe in view.probes if name in refusing and _may_be_gateway(name, evidence)}
     return view._replace(probes=tuple((name, probe) for name, probe in view.probes if name not in omitted))
-
-
-def _may_be_gateway(name: ServerName, evidence: Evidence) -> bool:
-    return any(map(evidence.may_have_gateway_resets, evidence.directory.addresses(name)))
 
 
 def _exclusions(
