@@ -13,10 +13,10 @@ _Key = TypeVar("_Key")
 
 _INITIAL_TTLS = (64, 128, 255)
 _MAX_SOURCES = 4096
-_MAX_ARRIVALS = 8
+_MAX_DELIVERIES = 8
 
 
-class Arrival(NamedTuple):
+class Delivery(NamedTuple):
     """How a packet reached the capture point."""
 
     ttl: int
@@ -30,20 +30,20 @@ class Arrival(NamedTuple):
         return min(initial for initial in _INITIAL_TTLS if initial >= self.ttl) - self.ttl
 
 
-class Arrivals:
+class Deliveries:
     """The ways in which the resets from each port, and some other packets from each host, arrived."""
 
     def __init__(self) -> None:
-        self._resets: dict[tuple[str, int], tuple[Arrival, ...]] = {}
-        self._others: dict[str, tuple[Arrival, ...]] = {}
+        self._resets: dict[tuple[str, int], tuple[Delivery, ...]] = {}
+        self._others: dict[str, tuple[Delivery, ...]] = {}
 
-    def note(self, host: str, arrival: Arrival) -> None:
+    def note(self, host: str, delivery: Delivery) -> None:
         """Record a packet other than a reset."""
-        _add(self._others, host, arrival)
+        _add(self._others, host, delivery)
 
-    def note_reset(self, host: str, port: int, arrival: Arrival) -> None:
+    def note_reset(self, host: str, port: int, delivery: Delivery) -> None:
         """Record a reset. A firewall may forge those of one port, while the host itself resets other connections."""
-        _add(self._resets, (host, port), arrival)
+        _add(self._resets, (host, port), delivery)
 
     def has_foreign_resets(self, host: str, port: int) -> bool:
         """Whether another machine sent all resets from an address. Parallel paths can differ by a few hops."""
@@ -61,7 +61,7 @@ class Arrivals:
         return bool(resets) and is_from_router and {*resets}.isdisjoint(self._others.get(host, ()))
 
 
-def _add(known: dict[_Key, tuple[Arrival, ...]], key: _Key, arrival: Arrival) -> None:
+def _add(known: dict[_Key, tuple[Delivery, ...]], key: _Key, delivery: Delivery) -> None:
     earlier = known.get(key, ())
-    if arrival not in earlier:
-        put(known, key, (*earlier[1 - _MAX_ARRIVALS :], arrival), _MAX_SOURCES)
+    if delivery not in earlier:
+        put(known, key, (*earlier[1 - _MAX_DELIVERIES :], delivery), _MAX_SOURCES)

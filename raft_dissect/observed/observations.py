@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeVar
 from raft_dissect.observed.activity import PAUSE_NS, Activity, ExpectedHeartbeats, Timeline
 from raft_dissect.observed.client_activity import ClientActivity
 from raft_dissect.observed.hardware import HardwareAddresses
-from raft_dissect.observed.hops import Arrivals
+from raft_dissect.observed.hops import Deliveries
 from raft_dissect.observed.neighbours import NeighbourRequests
 from raft_dissect.observed.probes import CapturedProbes
 from raft_dissect.util.addresses import split
@@ -469,7 +469,7 @@ class Observations:
         """The MAC addresses to which packets for each host are sent."""
         self.sources = HardwareAddresses()
         """The MAC addresses from which hosts on the local link open their connections."""
-        self.arrivals = Arrivals()
+        self.deliveries = Deliveries()
         self.routes: dict[str, dict[str, Connections]] = {}
         """The connections, keyed by listening address and then by client host."""
         self._used: dict[tuple[str, str], None] = {}

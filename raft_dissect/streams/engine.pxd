@@ -20,7 +20,7 @@ cdef class Engine:
     cdef MessageBatch _batch
     cdef Observer _observer
     cdef Transport _transport
-    cdef object _ports, _options, _fragments, _notices, _block, _before_slow_path
+    cdef object _ports, _options, _fragments, _notices, _senders, _block, _before_slow_path
     cdef object _opened, _waits, _losing_until, _lingering
     cdef list _events, _clients, _waiting, _within_payloads
     cdef dict _hosts, _directions, _unended

@@ -31,6 +31,7 @@ from raft_dissect.streams.segments import (
     ports_of,
     reverse_key,
 )
+from raft_dissect.streams.senders import Senders
 from raft_dissect.streams.statistics import Statistics
 from raft_dissect.streams.transport import Transport
 from raft_dissect.util.reprs import brief
@@ -122,7 +123,8 @@ class Engine:
         self.observations = self._observer.observations
         """The evidence about hosts and connections, independent of their payload."""
         self._transport = Transport(self._events, self._observer)
-        self._notices = Notices(self._events, self._last_seen_ns, self.observations)
+        self._senders = Senders(self.observations)
+        self._notices = Notices(self._events, self._last_seen_ns, self.observations, self._senders)
         self._hosts: dict[bytes, Host] = {}
         self._fast = FastPath(
             layout,
@@ -371,9 +373,8 @@ class Engine:
         if isinstance(found, Fragment):
             found = self._fragments.segment(found, packet)
         if isinstance(found, Segment):
-            is_traceroute = found.key not in self._directions and self._notices.opened(packet, found)
-            if found.flags & RST:
-                self._notices.arrived(packet, found)
+            is_first = found.key not in self._directions
+            is_traceroute = (is_first or found.flags & RST) and self._senders.feed(packet, found, is_first=is_first)
             self._segment(found, _new_tuple(Place, (packet.time_ns, packet.frame, packet.file)))
             if is_traceroute:
                 self._directions[found.key].connection.is_traceroute = True

@@ -8,12 +8,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.observed.hardware import Claim
-from raft_dissect.observed.hops import Arrival
 from raft_dissect.streams.directions import UNKNOWN
 from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, below_network, network_layer
-from raft_dissect.streams.segments import RST, SYN, host_of, host_text, opens_probe, ports_of
-from raft_dissect.util.bounded import put, trim
+from raft_dissect.streams.segments import host_text, opens_probe
+from raft_dissect.util.bounded import trim
 from raft_dissect.values import HostNotice, Place
 from raft_dissect.wire.icmp import IPV4_REJECTIONS, IPV6_REJECTIONS
 
@@ -23,6 +21,7 @@ if TYPE_CHECKING:
     from raft_dissect.observed.observations import Observations
     from raft_dissect.streams.directions import Direction
     from raft_dissect.streams.segments import Segment
+    from raft_dissect.streams.senders import Senders
     from raft_dissect.values import Endpoint, Event, HostNoticeKind, Packet
 
 _ETHERTYPE_ARP = 0x0806
@@ -30,12 +29,6 @@ _REQUEST, _REPLY = 1, 2
 _ICMP, _ICMPV6 = 1, 58
 _TCP = 6
 _SOLICITATION, _ADVERTISEMENT = 135, 136
-_ETHERNET = 1
-_ETHERNET_HEADER = 14
-_INITIAL_HOPS = 64
-"""Linux's initial TTL. A packet that still has it passed no router, so its source MAC address is its sender's."""
-_TRACEROUTE_TTL = 30
-"""The highest TTL that `traceroute` and `mtr` try by default."""
 _UNREACHABLE, _EXPIRED, _EXPIRED_V6 = 3, b"\x0b\x00", b"\x03\x00"
 """The type of ICMP destination unreachable, and the type and code of the errors that a routing loop causes."""
 _OF_SOURCE, _OF_TARGET = b"\x01\x01", b"\x02\x01"
@@ -71,16 +64,16 @@ class Notices:
     """Examines the non-TCP packets, and appends the resulting notices to `events`."""
 
     def __init__(
-        self, events: list[Event], last_seen_ns: Callable[[bytes], int | None], observed: Observations
+        self, events: list[Event], last_seen_ns: Callable[[bytes], int | None], observed: Observations, senders: Senders
     ) -> None:
         """`last_seen_ns` returns the time at which an address last sent a packet."""
         self._events = events
         self._last_seen_ns = last_seen_ns
         self._observed = observed
+        self._senders = senders
         self._resolutions: dict[tuple[str, str], _Resolution] = {}  # by (requester, target)
         self._last_request_ns: dict[str, int] = {}  # when each host last sent a request, which shows that it is up
         self._probed_ns: dict[str, int] = {}  # when each host last sent a probe of `health`
-        self._traceroutes: dict[bytes, None] = {}  # the keys of the latest SYNs with a low TTL
 
     def feed(self, packet: Packet) -> None:
         """Process a packet."""
@@ -95,7 +88,7 @@ class Notices:
             found = below_network(data, offset, ethertype)
         else:
             return
-        place = _place_of(packet)
+        place = Place(packet.time_ns, packet.frame, packet.file)
         if ethertype == _ETHERTYPE_ARP:
             self._arp(data[offset : offset + 28], place)
         elif ethertype == ETHERTYPE_IPV4 and data[offset + 9 : offset + 10] == bytes([_ICMP]):
@@ -103,57 +96,6 @@ class Notices:
             self._icmp(data[offset + 12 : offset + 16], data[at:], place)
         elif ethertype == ETHERTYPE_IPV6 and data[offset + 6 : offset + 7] == bytes([_ICMPV6]):
             self._icmpv6(data[offset + 8 : offset + 24], data[offset + 24 : offset + 40], data[offset + 40 :], place)
-
-    def opened(self, packet: Packet, segment: Segment) -> bool:
-        """Learn from the first packet of a TCP connection, and return whether it is a SYN of a traceroute."""
-        if segment.flags & SYN:
-            self._observed.hardware.confirm(host_text(host_of(segment.key)), packet.time_ns)
-        self._note_macs(packet, segment)
-        ttl = self.arrived(packet, segment)
-        if ttl is None or ttl > _TRACEROUTE_TTL or segment.flags != SYN:
-            self._traceroutes.pop(segment.key, None)  # its port may be reused
-            return False
-        put(self._traceroutes, segment.key, None, _MAX_ASKED)
-        return True
-
-    def arrived(self, packet: Packet, segment: Segment) -> int | None:
-        """Record the TTL of a packet, and return it; None if it is inside a tunnel, or may not be the original.
-
-        A packet with traced plaintext has a new IP header, and no MAC address. A SYN has no plaintext.
-        """
-        data, source = packet.data, host_of(segment.key)
-        mac = data[6:12] if packet.link_type == _ETHERNET else b""
-        found = network_layer(packet.link_type, data)
-        if isinstance(found, str) or segment.has_synthesized_header or not (any(mac) or segment.flags & SYN):
-            return None
-        ttl_at, source_at = (found[0] + 8, found[0] + 12) if len(source) == 4 else (found[0] + 7, found[0] + 8)
-        if not data.startswith(source, source_at):
-            return None
-        arrival = Arrival(data[ttl_at], mac)
-        if segment.flags & RST:
-            self._observed.arrivals.note_reset(host_text(source), ports_of(segment.key)[0], arrival)
-        else:
-            self._observed.arrivals.note(host_text(source), arrival)
-        return arrival.ttl
-
-    def _note_macs(self, packet: Packet, segment: Segment) -> None:
-        """Learn MAC addresses from a connection, whose ARP reply may predate the capture."""
-        data = packet.data
-        found = network_layer(packet.link_type, data) if packet.link_type == _ETHERNET else None
-        if found == (_ETHERNET_HEADER, ETHERTYPE_IPV4):
-            hops, source, destination = data[22], data[26:30], data[30:34]
-        elif found == (_ETHERNET_HEADER, ETHERTYPE_IPV6):
-            hops, source, destination = data[21], data[22:38], data[38:54]
-        else:
-            return
-        self._observed.hardware.note_sent(data[6:12].hex(":"), host_text(destination))
-        if host_text(destination) not in self._observed.hardware.claims:
-            self._claims(destination, data[:6], _place_of(packet), is_unsolicited=False)
-        # A reset may come from any host that wrongly receives the packets for this address.
-        if hops == _INITIAL_HOPS and not segment.flags & RST and any(data[6:12]):
-            host, mac, sources = host_text(source), data[6:12].hex(":"), self._observed.sources
-            if sources.mac_of(host) != mac:
-                sources.note(host, Claim(_place_of(packet), mac, is_unsolicited=False))
 
     def probed(self, source: Endpoint, target: Endpoint, time_ns: int) -> None:
         """Record a probe of `health`, which probes all members at once.
@@ -179,17 +121,12 @@ class Notices:
         probe = self._observed.probes.latest(requester, target)
         return probe.source_port if probe is not None and time_ns - probe.time_ns <= _VERIFYING_NS else None
 
-    def _claims(self, host: bytes, mac: bytes, place: Place, *, is_unsolicited: bool) -> None:
-        if any(host) and any(mac):
-            claim = Claim(place, mac.hex(":"), is_unsolicited)
-            self._observed.changes += self._observed.hardware.note(host_text(host), claim)
-
     def _arp(self, data: bytes, place: Place) -> None:
         if len(data) < 28:
             return
         requester, target = data[14:18], data[24:28]
         operation = int.from_bytes(data[6:8], "big")
-        self._claims(requester, data[8:14], place, is_unsolicited=operation == _REQUEST or requester == target)
+        self._senders.claim(requester, data[8:14], place, is_unsolicited=operation == _REQUEST or requester == target)
         if operation == _REPLY or requester == target:
             self._answers(host_text(requester), host_text(target), place)
         elif operation == _REQUEST and any(requester):
@@ -208,9 +145,9 @@ class Notices:
         if len(data) < 24:
             return
         if data[0] == _SOLICITATION and data[24:26] == _OF_SOURCE and len(data) >= 32:
-            self._claims(by, data[26:32], place, is_unsolicited=True)
+            self._senders.claim(by, data[26:32], place, is_unsolicited=True)
         elif data[0] == _ADVERTISEMENT and data[24:26] == _OF_TARGET and len(data) >= 32:
-            self._claims(data[8:24], data[26:32], place, is_unsolicited=not data[4] & _SOLICITED)
+            self._senders.claim(data[8:24], data[26:32], place, is_unsolicited=not data[4] & _SOLICITED)
         if data[0] == _SOLICITATION and any(by):
             self._note_request(by, data[8:24], place)
         elif data[0] == _ADVERTISEMENT:
@@ -235,7 +172,7 @@ class Notices:
         """`quoted` is the start of the TCP header that caused the error."""
         if kind == "rejected" and by == destination and (activity := self._observed.hosts.get(host_text(by))):
             activity.note(*place)  # ICMP is rate-limited, so the errors for other connections may be the only ones
-        if len(quoted) < 4 or opens_probe(quoted) or source + destination + quoted[:4] in self._traceroutes:
+        if len(quoted) < 4 or opens_probe(quoted) or self._senders.is_traceroute(source + destination + quoted[:4]):
             return
         host, port, requester = host_text(destination), int.from_bytes(quoted[2:4], "big"), host_text(source)
         if int.from_bytes(quoted[:2], "big") == self._recent_probe_port(requester, host, place.time_ns):
@@ -275,7 +212,3 @@ class Notices:
         self._observed.hardware.confirm(host, place.time_ns)
         for key in [key for key in self._resolutions if key[1] == host]:
             del self._resolutions[key]
-
-
-def _place_of(packet: Packet) -> Place:
-    return Place(packet.time_ns, packet.frame, packet.file)

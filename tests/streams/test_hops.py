@@ -2,18 +2,18 @@
 
 import pytest
 
-from raft_dissect.observed.hops import Arrival, Arrivals
+from raft_dissect.observed.hops import Deliveries, Delivery
 
 ROUTER, OTHER = b"router", b"bridge"
 
 
-def arrivals(own=(), resets=(), peer=()):
-    found = Arrivals()
+def deliveries(own=(), resets=(), peer=()):
+    found = Deliveries()
     for host, seen in (("server", own), ("peer", peer)):
         for ttl, mac in seen:
-            found.note(host, Arrival(ttl, mac))
+            found.note(host, Delivery(ttl, mac))
     for ttl, mac in resets:
-        found.note_reset("server", 9000, Arrival(ttl, mac))
+        found.note_reset("server", 9000, Delivery(ttl, mac))
     return found
 
 
@@ -29,7 +29,7 @@ def arrivals(own=(), resets=(), peer=()):
     ],
 )
 def test_a_reset_is_foreign_if_its_path_is_clearly_not_that_of_the_host(own, resets, is_foreign):
-    found = arrivals([(ttl, ROUTER) for ttl in own], [(ttl, ROUTER) for ttl in resets])
+    found = deliveries([(ttl, ROUTER) for ttl in own], [(ttl, ROUTER) for ttl in resets])
     assert found.has_foreign_resets("server", 9000) == is_foreign
 
 
@@ -43,4 +43,4 @@ def test_a_reset_is_foreign_if_its_path_is_clearly_not_that_of_the_host(own, res
     ],
 )
 def test_a_reset_with_its_initial_ttl_may_be_the_gateways(own, peer, is_suspect):
-    assert arrivals(own, [(64, ROUTER)], [peer]).may_have_gateway_resets("server", 9000, ["peer"]) == is_suspect
+    assert deliveries(own, [(64, ROUTER)], [peer]).may_have_gateway_resets("server", 9000, ["peer"]) == is_suspect

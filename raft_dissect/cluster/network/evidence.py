@@ -265,12 +265,12 @@ class Evidence:
 
     def has_foreign_resets(self, address: str) -> bool:
         """Whether the resets from an address have another TTL than the packets of its host."""
-        return self._observations.arrivals.has_foreign_resets(split(address)[0], port_number(address) or 0)
+        return self._observations.deliveries.has_foreign_resets(split(address)[0], port_number(address) or 0)
 
     def may_have_gateway_resets(self, address: str) -> bool:
         """Whether the resets from an address seem to originate at the router that leads to another member."""
         host, port = split(address)[0], port_number(address) or 0
-        return self._observations.arrivals.may_have_gateway_resets(host, port, self.directory.by_host.keys() - {host})
+        return self._observations.deliveries.may_have_gateway_resets(host, port, self.directory.by_host.keys() - {host})
 
     def ignored_by(self, name: ServerName, since_ns: int, until_ns: int) -> list[ServerName]:
         """Return the servers and hosts whose neighbour replies had no effect on a server's host in a period."""

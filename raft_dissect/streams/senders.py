@@ -1,0 +1,113 @@
+"""Record what the link and IP headers of a packet show about its sender: its MAC address and its distance.
+
+Only the first packet of each connection and the resets are examined, so established connections cost nothing.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from raft_dissect.observed.hardware import Claim
+from raft_dissect.observed.hops import Delivery
+from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, network_layer
+from raft_dissect.streams.segments import RST, SYN, host_of, host_text, ports_of
+from raft_dissect.util.bounded import put
+from raft_dissect.values import Place
+
+if TYPE_CHECKING:
+    from raft_dissect.observed.observations import Observations
+    from raft_dissect.streams.segments import Segment
+    from raft_dissect.values import Packet
+
+_ETHERNET = 1
+_ETHERNET_HEADER = 14
+_INITIAL_TTL = 64
+"""Linux's initial TTL. A packet that still has it passed no router, so its source MAC address is its sender's."""
+_TRACEROUTE_TTL = 30
+"""The highest TTL that `traceroute` and `mtr` try by default."""
+_MAX_TRACEROUTES = 1000
+_LAYOUTS = {ETHERTYPE_IPV4: (8, 12, 4), ETHERTYPE_IPV6: (7, 8, 16)}
+"""The offsets of the TTL and of the source address in an IP header, and the size of an address."""
+
+
+class _OuterHeader(NamedTuple):
+    """The outermost IP header of a packet."""
+
+    offset: int
+    ttl: int
+    source: bytes
+    destination: bytes
+    source_mac: bytes
+    """Empty unless the link is Ethernet."""
+
+
+class Senders:
+    """Examines the headers below TCP, and adds the results to the observations."""
+
+    def __init__(self, observed: Observations) -> None:
+        self._observed = observed
+        self._traceroutes: dict[bytes, None] = {}  # the keys of the latest SYNs with a low TTL
+
+    def feed(self, packet: Packet, segment: Segment, *, is_first: bool) -> bool:
+        """Learn from a connection's first packet or from a reset, and return whether it is a SYN of a traceroute."""
+        header = _outer_header(packet)
+        ttl = header and self._note_delivery(header, segment)
+        if not is_first:
+            return False
+        if segment.flags & SYN:
+            self._observed.hardware.confirm(host_text(host_of(segment.key)), packet.time_ns)
+        if header and header.source_mac and header.offset == _ETHERNET_HEADER:
+            self._note_macs(header, packet, segment)
+        if ttl is None or ttl > _TRACEROUTE_TTL or segment.flags != SYN:
+            self._traceroutes.pop(segment.key, None)  # its port may be reused
+            return False
+        put(self._traceroutes, segment.key, None, _MAX_TRACEROUTES)
+        return True
+
+    def is_traceroute(self, key: bytes) -> bool:
+        """Whether the latest connection with a `Segment.key` began with the SYN of a traceroute."""
+        return key in self._traceroutes
+
+    def claim(self, host: bytes, mac: bytes, place: Place, *, is_unsolicited: bool) -> None:
+        """Record that a packet tied an IP address to a MAC address. Addresses of all zeros are ignored."""
+        if any(host) and any(mac):
+            claim = Claim(place, mac.hex(":"), is_unsolicited)
+            self._observed.changes += self._observed.hardware.note(host_text(host), claim)
+
+    def _note_delivery(self, header: _OuterHeader, segment: Segment) -> int | None:
+        """Record the TTL of a packet, and return it; None if it is inside a tunnel, or may not be the original.
+
+        A packet with traced plaintext has a new IP header, and no MAC address. A SYN has no plaintext.
+        """
+        is_original = not segment.has_synthesized_header and (any(header.source_mac) or segment.flags & SYN)
+        if not is_original or header.source != host_of(segment.key):
+            return None
+        host, delivery = host_text(header.source), Delivery(header.ttl, header.source_mac)
+        if segment.flags & RST:
+            self._observed.deliveries.note_reset(host, ports_of(segment.key)[0], delivery)
+        else:
+            self._observed.deliveries.note(host, delivery)
+        return header.ttl
+
+    def _note_macs(self, header: _OuterHeader, packet: Packet, segment: Segment) -> None:
+        """Learn MAC addresses from a connection, whose ARP reply may predate the capture."""
+        place, mac = Place(packet.time_ns, packet.frame, packet.file), header.source_mac.hex(":")
+        self._observed.hardware.note_sent(mac, host_text(header.destination))
+        if host_text(header.destination) not in self._observed.hardware.claims:
+            self.claim(header.destination, packet.data[:6], place, is_unsolicited=False)
+        # A reset may come from any host that wrongly receives the packets for this address.
+        if header.ttl == _INITIAL_TTL and not segment.flags & RST and any(header.source_mac):
+            host, sources = host_text(header.source), self._observed.sources
+            if sources.mac_of(host) != mac:
+                sources.note(host, Claim(place, mac, is_unsolicited=False))
+
+
+def _outer_header(packet: Packet) -> _OuterHeader | None:
+    """The packet has been decoded as far as TCP or a fragment, so its IP header is complete."""
+    data, found = packet.data, network_layer(packet.link_type, packet.data)
+    if isinstance(found, str) or found[1] not in _LAYOUTS:
+        return None
+    offset, (ttl_at, source_at, size) = found[0], _LAYOUTS[found[1]]
+    addresses = data[offset + source_at : offset + source_at + 2 * size]
+    mac = data[6:12] if packet.link_type == _ETHERNET else b""
+    return _OuterHeader(offset, data[offset + ttl_at], addresses[:size], addresses[size:], mac)
