@@ -1,7 +1,7 @@
 """Recognize hosts that are not members, although a member's host connects to the cluster's port on them.
 
 Monitoring, floating addresses and unrelated HTTPS services share port numbers with clusters. Their failures say nothing
-about this one.
+about this one. Their connections stay in the evidence, because a response from any host shows that the link works.
 
 Invariant: being unlisted is not enough. Either the list cannot lack a member, because a server stores each new member
 before the leader connects to it. Or only other programs than the traced server fail to reach the host.
