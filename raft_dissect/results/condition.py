@@ -307,7 +307,7 @@ def _unsure(
     subject = f"{server(leader)} is leader"
     if follower is not None:
         subject = f"{server(follower)} follows the leader, {server(leader)}"
-    elif found.state == "unknown":
+    elif found.state == "unknown" and not _has_just_fallen_silent(facts, found.members):
         if facts.hosts:
             known = known._replace(remarks=(*known.remarks, *_asides(facts, findings, has_fault=False)))
         step = _unseen_followers(facts, found, leader, findings)
@@ -334,6 +334,12 @@ def _unsure(
     return stalled and known._replace(
         state="unknown", reason=f"{subject}, but {stalled.fault}", next_step=stalled.action
     )
+
+
+def _has_just_fallen_silent(facts: ClusterFacts, members: Quorum) -> bool:
+    """Whether all voters that are not seen to follow did so moments ago, so that a longer watch will show why."""
+    is_silent = facts.write_doubt is not None and facts.write_doubt.kind in ("silent", "unheard")
+    return is_silent and bool(members.unseen) and all(map(facts.last_seen, members.unseen))
 
 
 def _unseen_followers(facts: ClusterFacts, found: Health, leader: ServerName, findings: Sequence[Finding]) -> Step:

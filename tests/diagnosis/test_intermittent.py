@@ -67,6 +67,15 @@ def test_a_voter_that_has_just_paused_leaves_the_state_in_doubt(tmp_path, start,
     assert (done.code, words in done.out) == (0 if words == "healthy" else 12, True)
 
 
+def test_a_voter_that_falls_silent_at_the_end_has_not_been_unheard_throughout(tmp_path):
+    """Its last response is 2.5 s old: too long ago to count as following, and too recent for a hang."""
+    script = _traffic(20, (), (3,))
+    for time in range(20_000, 22_500, 500):
+        script.at(time).append(1, 2, 2, (1, 1)).append(1, 3, 2, (1, 1)).result(3, 1, 2, 1)
+    done = run("health", write_inspected(tmp_path, host(1), script.packets(), 22))
+    assert (done.code, "server node2 sent no response for 2.5 s" in done.out) == (12, True), done.out
+
+
 def test_a_follower_does_not_take_its_own_outages_for_pauses_of_the_leader(tmp_path):
     script = Script()
     for second in (second for second in range(65) if second % 20 not in (5, 6)):

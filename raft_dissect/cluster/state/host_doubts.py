@@ -211,7 +211,8 @@ def _silences(leadership: Leadership, facts: ClusterFacts, evidence: Evidence) -
     since_ns = max(leadership.first.time_ns, end_ns - thresholds.STABLE_NS)
     least_ns = LONG_NS + network_seconds(leader, facts, evidence) * 1e9
     longest: dict[ServerName, float] = {}
-    for name in (name for name in voters_of(facts) if facts.vantage == leader != name and is_sending(facts, name)):
+    heard = (name for name in voters_of(facts) if facts.last_seen(name) and name not in facts.still_missing)
+    for name in (name for name in heard if facts.vantage == leader != name):
         for since, until in evidence.raft_from(name, leader).gaps(since_ns, end_ns):
             silence = max(since or leadership.first, leadership.first).time_ns, (until or evidence.end).time_ns
             asked = evidence.raft_from(leader, name).first_from(silence[0] + facts.timing.heartbeat_ns)
