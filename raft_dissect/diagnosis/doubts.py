@@ -13,7 +13,7 @@ from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.diagnosis.client_doubts import awaited_handshake
 from raft_dissect.diagnosis.commits import awaits_leader, voters_in_stall
 from raft_dissect.diagnosis.findings import Step
-from raft_dissect.diagnosis.hints import has_past_losses, raft_histories
+from raft_dissect.diagnosis.hints import has_past_losses, has_past_stalls, raft_histories
 from raft_dissect.diagnosis.hosts import CHECK_PAUSE
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.upgrades import unaccounted_members
@@ -243,7 +243,8 @@ def _unproven_paths(facts: ClusterFacts, view: HostView) -> Step | None:
         action = "unless a start or an election was planned, check the logs; capture for longer"
         return Step(f"its connections with {servers(young)} were opened moments ago", action)
     is_short = end_ns - view.first.time_ns < STABLE_NS
-    if is_short and (lossy := [name for name, history in histories.items() if has_past_losses(history)]):
+    lossy = [name for name, history in histories.items() if has_past_losses(history) or has_past_stalls(history)]
+    if is_short and lossy:
         return Step(f"the packet loss to {servers(lossy)} may recur", "capture for longer")
     return None
 

@@ -14,7 +14,7 @@ from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.probes import leave_loopback
 from raft_dissect.diagnosis.words import listed, server, servers
 from raft_dissect.util.addresses import is_loopback, split
-from raft_dissect.util.units import SECOND_NS, duration
+from raft_dissect.util.units import SECOND_NS, counted, duration
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
@@ -25,6 +25,9 @@ if TYPE_CHECKING:
 
 _MAX_HOSTS = 3
 _NEARLY_ALL = 0.9
+_STALLED_MS = 1000
+_STALLED_SHARE = 0.001
+"""An outage of 10 s is mentioned until the connection is about three hours old."""
 _SILENT = ("unanswered", "unacknowledged", "unresolved")
 
 
@@ -49,7 +52,11 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
         older = {peer: history for peer, history in histories.items() if history.quiet_ms >= least_ms}
         yield from _reconnections(view, process.started_ns, older)
     explained = {*named, *view.unacknowledging, *dict(view.slow_peers)}  # a late ACK causes a retransmission too
-    yield from _past_losses(view.server, {peer: found for peer, found in histories.items() if peer not in explained})
+    unexplained = {peer: found for peer, found in histories.items() if peer not in explained}
+    yield from _past_stalls(view.server, {peer: found for peer, found in unexplained.items() if has_past_stalls(found)})
+    yield from _past_losses(
+        view.server, {peer: found for peer, found in unexplained.items() if not has_past_stalls(found)}
+    )
     if process.has_proxy:
         yield Step(
             f"{name} runs with an HTTPS proxy that does not exempt all members",
@@ -109,6 +116,23 @@ def _reconnections(view: HostView, started_ns: int, histories: Mapping[ServerNam
             f"the Raft connections with {servers(list(ages))} are only {duration(max(ages.values()))} old",
             "unless a promotion or a restart explains that, check the logs and the network",
         )
+
+
+def _past_stalls(own: ServerName, stalled: Mapping[ServerName, PeerHistory]) -> Iterator[Step]:
+    """Describe the outages that the connections have survived. The kernel does not date them."""
+    if stalled:
+        worst = max(stalled.values(), key=lambda history: history.stalled_ms)
+        suspect = f"the link of {server(own)}" if len(stalled) > 1 else "both hosts and the path"
+        yield Step(
+            f"TCP from {server(own)} to {servers(list(stalled))} has stalled for {duration(worst.stalled_ms / 1000)} "
+            f"since it connected ({counted(worst.stalls, 'episode')})",
+            f"check {suspect} for outages and packet loss",
+        )
+
+
+def has_past_stalls(history: PeerHistory) -> bool:
+    """Whether a connection has waited for retransmissions for seconds, and for a noticeable share of its life."""
+    return history.stalled_ms >= max(_STALLED_MS, _STALLED_SHARE * history.quiet_ms)
 
 
 def _past_losses(own: ServerName, histories: Mapping[ServerName, PeerHistory]) -> Iterator[Step]:

@@ -1,4 +1,4 @@
-"""Reads the age, losses and round-trip time of a server's connections, which show trouble from before the capture.
+"""Reads the age, losses, stalls and round-trip time of a server's connections, which show earlier trouble.
 
 Source: sock_diag(7), linux/inet_diag.h and linux/tcp.h. Nothing is sent to the network.
 """
@@ -34,6 +34,8 @@ _ACTIVE_MS = 5000
 """An idle connection keeps an old round-trip time."""
 _DUPLICATES = slice(216, 220)
 """`tcpi_dsack_dups` of Linux 4.19: the retransmissions that the peer reported as unnecessary."""
+_RECOVERIES, _RECOVERY_MS = slice(242, 244), slice(244, 248)
+"""`tcpi_total_rto_recoveries` and `tcpi_total_rto_time` of Linux 6.7."""
 _SENDING = struct.Struct("=BxBxB19xI8xI60xI40xI")
 """`struct tcp_info`: the fields of `_Sending`, except the window."""
 _WINDOW = slice(228, 232)
@@ -60,6 +62,8 @@ class _TcpInfo(NamedTuple):
     round_trip_us: int
     retransmissions: int
     segments: int
+    stalls: int = 0
+    stalled_ms: int = 0
 
 
 def peer_history(address: str, connections: Sequence[Ends]) -> PeerHistory | None:
@@ -71,12 +75,15 @@ def peer_history(address: str, connections: Sequence[Ends]) -> PeerHistory | Non
         found = [_tcp_info(kernel, ends) for ends in connections]
         # One old stall inflates the average of a connection that sends rarely, so the busiest one decides.
         busiest = max((info for info in found if info.sent_ms < _ACTIVE_MS), key=attrgetter("segments"), default=None)
+        worst = max(found, key=attrgetter("stalled_ms"))  # one outage stalls all connections at once
         return PeerHistory(
             address=address,
             quiet_ms=max(max(info.sent_ms, info.received_ms) for info in found),
             segments=sum(info.segments for info in found),
             retransmissions=sum(info.retransmissions for info in found),
             round_trip_ms=0 if busiest is None else busiest.round_trip_us // 1000,
+            stalls=worst.stalls,
+            stalled_ms=worst.stalled_ms,
         )
     return None
 
@@ -107,7 +114,9 @@ def _tcp_info(kernel: NetlinkSocket, ends: Ends) -> _TcpInfo:
     data = _query(kernel, ends)
     if data[:1] != bytes([_ESTABLISHED]):  # the lookup falls back to the listening socket
         raise ConnectionError("the connection has been closed")
-    info, unnecessary = _TcpInfo(*_TCP_INFO.unpack_from(data)), int.from_bytes(data[_DUPLICATES], sys.byteorder)
+    # The fields that an older kernel lacks count as 0.
+    unnecessary, *stalls = (int.from_bytes(data[at], sys.byteorder) for at in (_DUPLICATES, _RECOVERIES, _RECOVERY_MS))
+    info = _TcpInfo(*_TCP_INFO.unpack_from(data), *stalls)
     return info._replace(retransmissions=max(info.retransmissions - unnecessary, 0))
 
 

@@ -132,6 +132,10 @@ class PeerHistory(NamedTuple):
     """Without those that only a delay caused, if the peer has reported them."""
     round_trip_ms: int = 0
     """The smoothed round-trip time of the busiest connection that has just sent data; 0 if there is none."""
+    stalls: int = 0
+    """How often the worst connection has had to recover from a retransmission timeout; 0 before Linux 6.7."""
+    stalled_ms: int = 0
+    """The total duration of those recoveries, each from its first timeout until all data was acknowledged."""
 
 
 class KernelCounters(NamedTuple):

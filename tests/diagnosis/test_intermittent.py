@@ -76,6 +76,14 @@ def test_a_voter_that_falls_silent_at_the_end_has_not_been_unheard_throughout(tm
     assert (done.code, "server node2 sent no response for 2.5 s" in done.out) == (12, True), done.out
 
 
+def test_a_follower_names_the_leader_whose_heartbeats_have_just_stopped(tmp_path):
+    script = Script()
+    for time in range(0, 5500, 500):
+        script.at(time).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
+    line = run("health", write_inspected(tmp_path, host(2), script.packets(), 7)).out
+    assert line.startswith("unknown: no heartbeat from the last leader (server node1) has been seen for 2 s"), line
+
+
 def test_a_follower_does_not_take_its_own_outages_for_pauses_of_the_leader(tmp_path):
     script = Script()
     for second in (second for second in range(65) if second % 20 not in (5, 6)):
@@ -187,6 +195,24 @@ def test_a_voter_with_trouble_before_the_check_must_work_for_a_while(tmp_path, a
         "health", write_inspected(tmp_path, host(1, process=process), _traffic(seconds, (), ()).packets(), seconds)
     )
     assert (done.code, doubt in done.out) == (12 if doubt else 0, True)
+
+
+@pytest.mark.parametrize(
+    ("age", "stalled_ms", "seconds", "code", "is_mentioned"),
+    [
+        pytest.param(600, 6000, 5, 12, True, id="short check"),
+        pytest.param(600, 6000, 15, 0, True, id="watched"),
+        pytest.param(600, 400, 5, 0, False, id="single losses"),
+        pytest.param(86_400, 6000, 5, 0, False, id="in a whole day"),
+    ],
+)
+def test_outages_that_a_busy_connection_survived_are_mentioned(tmp_path, age, stalled_ms, seconds, code, is_mentioned):
+    """Its ten retransmissions are far too few to count as packet loss."""
+    history = PeerHistory(address(2), 1000 * age, 100_000, 10, stalls=2, stalled_ms=stalled_ms)
+    inspection = host(1, process=RUNNING._replace(histories=(history,)))
+    done = run("health", write_inspected(tmp_path, inspection, _traffic(seconds, (), ()).packets(), seconds))
+    hint = "TCP from server node1 to server node2 has stalled for 6 s since it connected (2 episodes)"
+    assert (done.code, hint in done.out, "stalled" in done.out) == (code, is_mentioned, is_mentioned)
 
 
 def test_connections_keep_ageing_after_the_only_inspection(tmp_path):

@@ -1,5 +1,6 @@
 """The history of real TCP connections, as the kernel reports it."""
 
+import os
 import re
 import socket
 import subprocess
@@ -19,7 +20,7 @@ _HISTORY = """
 from raft_dissect.capture.processes.finding import Ends
 from raft_dissect.host.connections import peer_history
 
-print(*peer_history("", [Ends(*{})])[3:])
+print(*peer_history("", [Ends(*{})])[3:5])
 """
 _LOSE = """
 import socket, subprocess
@@ -34,6 +35,25 @@ subprocess.run(["iptables", "-w", "-A", *rule.split()], check=True)
 client.send(b"x")
 accepted.recv(1)
 print(*peer_history("", [Ends(client.getsockname(), client.getpeername())])[2:4])
+"""
+_STALL = """
+import socket, subprocess, time
+from raft_dissect.capture.processes.finding import Ends
+from raft_dissect.host.connections import peer_history
+
+listener = socket.create_server(("127.0.0.1", 9000))
+client = socket.create_connection(listener.getsockname())
+accepted = listener.accept()[0]
+ends = [Ends(client.getsockname(), client.getpeername())]
+begun = time.monotonic()
+subprocess.run("iptables -w -A INPUT -p tcp --dport 9000 -j DROP".split(), check=True)
+client.send(b"x")
+while peer_history("", ends).retransmissions < 2:  # the first may be a tail loss probe
+    time.sleep(0.05)
+time.sleep(0.5)
+subprocess.run("iptables -w -F INPUT".split(), check=True)
+accepted.recv(1)
+print(*peer_history("", ends)[5:], round(1000 * (time.monotonic() - begun)))
 """
 
 
@@ -98,3 +118,15 @@ def test_a_dropped_segment_is_counted_as_retransmitted():
         network.add(1)
         command = [*network.command(1), sys.executable, "-c", _LOSE]
         assert subprocess.check_output(command, env=environment(), text=True, timeout=60).split() == ["2", "1"]
+
+
+@needs_clusters()
+def test_an_outage_is_counted_as_one_stall_with_its_duration():
+    with Network() as network:
+        network.add(1)
+        command = [*network.command(1), sys.executable, "-c", _STALL]
+        stalls, stalled_ms, elapsed_ms = map(
+            int, subprocess.check_output(command, env=environment(), timeout=60).split()
+        )
+    is_counted = [*map(int, re.findall(r"\d+", os.uname().release)[:2])] >= [6, 7]
+    assert (stalls, 480 <= stalled_ms <= elapsed_ms) == (int(is_counted), is_counted)  # the kernel counts in jiffies
