@@ -385,6 +385,9 @@ def recent_start(view: HostView) -> Step | None:
 def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> Step:
     """Describe a doubt about the latest writes. A disk is named only after a long stall, or after several."""
     suspect = server(leader if doubt.server is None else doubt.server)
+    if doubt.kind == "silent" and doubt.is_repeated:
+        fault = f"{suspect} keeps pausing its responses, for up to {duration(doubt.seconds)}"
+        return Step(fault, f"run `sudo raft-dissect health --for 60` on {suspect}, and check the network to it")
     template = "one write took {}" if doubt.kind == "slow" and not doubt.is_repeated else _DOUBTS[doubt.kind]
     fault = template.format(duration(doubt.seconds), server=suspect)
     if doubt.kind == "no_client" and doubt.server == leader:

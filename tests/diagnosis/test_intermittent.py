@@ -67,6 +67,12 @@ def test_a_voter_that_has_just_paused_leaves_the_state_in_doubt(tmp_path, start,
     assert (done.code, words in done.out) == (0 if words == "healthy" else 12, True)
 
 
+@pytest.mark.parametrize(("starts", "code"), [((5, 25, 45), 12), ((25, 45), 0)], ids=["three times", "twice"])
+def test_a_voter_that_keeps_pausing_briefly_is_in_doubt_between_its_pauses(tmp_path, starts, code):
+    done = _health(tmp_path, starts, 2, 62, followers=(3,))
+    assert (done.code, "server node2 keeps pausing its responses, for up to 2.5 s" in done.out) == (code, code == 12)
+
+
 def test_a_voter_that_falls_silent_at_the_end_has_not_been_unheard_throughout(tmp_path):
     """Its last response is 2.5 s old: too long ago to count as following, and too recent for a hang."""
     script = _traffic(20, (), (3,))

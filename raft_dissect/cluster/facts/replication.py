@@ -290,7 +290,7 @@ class WriteDoubt(NamedTuple):
     server: ServerName | None = None
     """The server that the doubt is about, unless that is the leader."""
     is_repeated: bool = False
-    """Whether the writes were slow, or the follower was behind, in more than a single stall."""
+    """Whether the writes were slow, or the follower was behind or silent, in more than a single stall."""
 
 
 class Written(NamedTuple):

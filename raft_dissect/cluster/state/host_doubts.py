@@ -20,7 +20,7 @@ from raft_dissect.util.percentiles import median
 from raft_dissect.values.host import HEARTBEAT_ROUND_SECONDS
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator
 
     from raft_dissect.cluster.facts import ClusterFacts, Leadership, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
@@ -203,25 +203,35 @@ def _pauses(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> Writ
 
 
 def _silences(leadership: Leadership, facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
-    """Return a doubt if a voter has just sent nothing at all for a second, although the leader awaited a response.
+    """Return a doubt if a voter has just left its leader without any response for a second, or keeps doing so.
 
     A short check shows only one of a series of pauses, each of which is too brief for a finding.
     """
-    leader, end_ns = leadership.leader, evidence.end.time_ns
-    since_ns = max(leadership.first.time_ns, end_ns - thresholds.STABLE_NS)
-    least_ns = LONG_NS + network_seconds(leader, facts, evidence) * 1e9
-    longest: dict[ServerName, float] = {}
     heard = (name for name in voters_of(facts) if facts.last_seen(name) and name not in facts.still_missing)
-    for name in (name for name in heard if facts.vantage == leader != name):
-        for since, until in evidence.raft_from(name, leader).gaps(since_ns, end_ns):
-            silence = max(since or leadership.first, leadership.first).time_ns, (until or evidence.end).time_ns
-            asked = evidence.raft_from(leader, name).first_from(silence[0] + facts.timing.heartbeat_ns)
-            if asked and silence[1] - asked.time_ns >= least_ns and not evidence.drops.within(*silence):
-                longest[name] = max(longest.get(name, 0), _longest_seconds([silence]))
-    if not longest:
-        return None
-    name, *others = longest
-    return WriteDoubt("unheard", max(longest.values())) if others else WriteDoubt("silent", longest[name], name)
+    doubts = []
+    for name in (name for name in heard if facts.vantage == leadership.leader != name):
+        silences = [*_unanswered_periods(name, leadership, facts, evidence)]
+        episodes = recurring(silences, facts)
+        latest = (silence for silence in silences if evidence.end.time_ns - silence[1] < thresholds.STABLE_NS)
+        if seconds := _longest_seconds(episodes or latest):
+            doubts.append(WriteDoubt("silent", seconds, name, is_repeated=bool(episodes)))
+    if len(doubts) > 1:
+        return WriteDoubt("unheard", max(doubt.seconds for doubt in doubts))
+    return doubts[0] if doubts else None
+
+
+def _unanswered_periods(
+    name: ServerName, leadership: Leadership, facts: ClusterFacts, evidence: Evidence
+) -> Iterator[Period]:
+    """Yield the gaps in a follower's messages during which a request of its leader waited for a second or longer."""
+    leader, end_ns = leadership.leader, evidence.end.time_ns
+    since_ns = max(leadership.first.time_ns, end_ns - thresholds.RECURRING_NS)
+    least_ns = LONG_NS + network_seconds(leader, facts, evidence) * 1e9
+    for since, until in evidence.raft_from(name, leader).gaps(since_ns, end_ns):
+        silence = max(since or leadership.first, leadership.first).time_ns, (until or evidence.end).time_ns
+        asked = evidence.raft_from(leader, name).first_from(silence[0] + facts.timing.heartbeat_ns)
+        if asked and silence[1] - asked.time_ns >= least_ns and not evidence.drops.within(*silence):
+            yield silence
 
 
 def _losses(facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
