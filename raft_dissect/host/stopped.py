@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -16,6 +17,9 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
     from raft_dissect.capture.detection.servers import LocalServer
+
+_EXIT_SECONDS = 1
+"""A killed process shows no descriptors, but keeps its sockets until the kernel has released its memory."""
 
 
 def stopped_directories(ports: Collection[int] | None) -> list[str]:
@@ -42,6 +46,7 @@ def is_port_taken(address: str) -> bool:
 
     if not (before := listeners()):
         return False
+    time.sleep(_EXIT_SECONDS)
     servers = (server for server in find_servers().servers if network_id(server.pid) == network_id("self"))
     return all(port not in map(str, server.ports) for server in servers) and not before.isdisjoint(listeners())
 

@@ -19,3 +19,10 @@ def test_a_port_is_taken_only_while_another_program_listens_at_that_address(monk
         assert not is_port_taken(f"127.0.0.1:{port}")
     servers.clear()
     assert not is_port_taken(f"127.0.0.1:{port}")
+
+
+def test_the_listener_of_a_server_that_is_exiting_is_not_another_program(monkeypatch):
+    monkeypatch.setattr(stopped, "find_servers", lambda: SimpleNamespace(servers=[]))
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        monkeypatch.setattr(stopped, "time", SimpleNamespace(sleep=lambda _: listener.close()))
+        assert not is_port_taken(f"127.0.0.1:{listener.getsockname()[1]}")
