@@ -269,9 +269,11 @@ def _is_explained(facts: ClusterFacts, gap: LeaderUnknown) -> bool:
 
 
 def _ends_of_faults(facts: ClusterFacts, gap: LeaderUnknown) -> list[Place | None]:
-    """Return the end of each absence and link fault that may explain a period; None for an ongoing one."""
+    """Return the end of each absence, link fault and local pause that may explain a period; None if it is ongoing."""
     absences = (found for found in facts.absences if found.overlaps(gap.first, gap.last))
     ends = [found.unwatched or found.ended for found in absences if not _follows(found, gap, facts)]
+    # A paused process reads no heartbeat. A host keeps only its last pause, which also stands for the earlier ones.
+    ends += [view.past_pause[1] for view in facts.hosts if view.past_pause and view.past_pause[1] >= gap.first]
     faults = (fault for fault in facts.link_faults if fault.place <= gap.last)
     return ends + [fault.ended for fault in faults if fault.ended is None or fault.ended >= gap.first]
 

@@ -58,7 +58,7 @@ def why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], step
     if cause == "begun_midway" and (pause := leader_pause(facts, JUST_NOW_NS)):
         return pause, "capture for longer"
     if facts.hosts and cause in ("one_sender", "one_place", "unseen_leader"):  # our own capture has both directions
-        reasons = leader_pause(facts, JUST_NOW_NS), LEADER_UNKNOWN["one_place"][0]
+        reasons = "" if steps else leader_pause(facts, JUST_NOW_NS), LEADER_UNKNOWN["one_place"][0]
         return joined("; ", reasons), "run `health` on the other voters"
     is_unanswered = cause == "one_sender" and any(absence.evidence == "isolated" for absence in facts.absences)
     return LEADER_UNKNOWN["one_place" if is_unanswered else cause]  # an absence means that responses would show

@@ -56,6 +56,22 @@ def test_a_leader_that_keeps_pausing_is_in_doubt(tmp_path, starts, code):
     assert (done.code, "its heartbeats paused for up to 2.5 s" in done.out) == (code, code == 12)
 
 
+@pytest.mark.parametrize(("pause_ms", "code"), [(1300, 0), (1700, 12)])
+def test_a_leader_that_has_paused_for_three_heartbeat_intervals_is_in_doubt(tmp_path, pause_ms, code):
+    script = Script()
+    for time in (*range(0, 15_001, 500), *range(15_000 + pause_ms, 20_000, 500)):
+        script.at(time).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1).append(1, 3, 2, (1, 1)).result(3, 1, 2, 1)
+    done = run("health", write_inspected(tmp_path, host(1), script.packets(), 20))
+    assert (done.code, "its heartbeats paused for up to 1.7 s" in done.out) == (code, code == 12)
+
+
+def test_a_paused_follower_does_not_blame_its_leader_for_the_heartbeats_that_it_did_not_read():
+    """10.77.0.3 is stopped for 7 s at a time."""
+    line = run("health", str(TEST_DATA / "services/paused-follower.repeatedly.pcapng.xz")).out
+    assert line.startswith("unknown: server 10.77.0.3 is paused")
+    assert "the load of server 10.77.0.1" not in line
+
+
 @pytest.mark.parametrize(
     ("start", "followers", "words"),
     [(15, (3,), "server node2 sent no response for 2.5 s"), (15, (4,), "several voters sent no"), (5, (3,), "healthy")],

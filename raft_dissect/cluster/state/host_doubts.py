@@ -190,7 +190,9 @@ def _pauses(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> Writ
     if facts.current_leader is None or any(view.was_paused for view in facts.hosts):
         return None  # a paused follower reads its heartbeats late
     is_lxd = any(view.facts.log_idle_seconds is not None for view in facts.hosts)
-    end_ns, least_ns = evidence.end.time_ns, (timing(DQLITE) if is_lxd else facts.timing).following_ns
+    # The leader skips a heartbeat after sending entries, so two intervals are normal.
+    least_ns = 3 * max(timing(DQLITE).heartbeat_ns, 0 if is_lxd else facts.timing.heartbeat_ns)
+    end_ns = evidence.end.time_ns
     since_ns = max(facts.current_leader.first.time_ns, end_ns - thresholds.RECURRING_NS)
     gaps = evidence.raft_from(leader).gaps(since_ns, end_ns)
     periods = ((since.time_ns, until.time_ns) for since, until in gaps if since and until)
