@@ -75,9 +75,13 @@ def stalling_followers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
         span = seconds_between(stalls[0][0], stalls[-1][1])
         if sum(seconds) < _MIN_STALLED_SHARE * span:
             continue
-        if evidence.sees_tcp:
+        if evidence.has_lost_keep_alive(name, since_ns, end_ns):
+            cause = "and its host ignored TCP keep-alives"
+            advice = Advice(f"check the firewalls and the network from {server(name)} to {server(leader.leader)}")
+        elif evidence.sees_tcp:
             cause = "although its host kept sending TCP ACKs"
-            advice = Advice(f"check the CPU load, the CPU limits, swapping and the disk of {server(name)}")
+            suspects = f"the CPU load, the CPU limits, swapping and the disk of {server(name)}"
+            advice = Advice(f"check {suspects}, or run `sudo raft-dissect health` there")
         else:
             cause = "and without packets from an interface its process and the network look the same"
             advice = Advice(

@@ -35,6 +35,8 @@ MAX_ROUTES = 20_000
 """Maximum tracked routes (pairs of client host and listening address). The least recently used are dropped."""
 MAX_MARKS = 10_000
 """Maximum connection closes, lost segments and TLS failures kept per route. The oldest are dropped."""
+MIN_IDLE_NS, MAX_IDLE_NS = 1_000_000_000, 10_000_000_000
+"""Keep-alives are examined in this period after a connection's last data. go-dqlite and LXD send one every 3 s."""
 _MAX_REPORTS = 1000
 _HANDSHAKE_TIMEOUT_NS = 900_000_000
 """If the client abandons a handshake sooner than this, the missing response is not evidence of a server fault."""
@@ -66,6 +68,7 @@ EvidenceKind = Literal[
     "selective",
     "lost_request",
     "lost_response",
+    "lost_keep_alive",
     "led",
     "leaderless",
 ]
@@ -82,6 +85,7 @@ EvidenceKind = Literal[
 - `selective`: small segments arrived, but a large one did not.
 - `lost_request`, `lost_response`: the sequence number of a bare ACK shows that the client, or the server, has sent data
   which neither the capture nor its peer has received.
+- `lost_keep_alive`: the client's host ignored a keep-alive, seconds after the connection's last data.
 - `led`, `leaderless`: the server answered dqlite's `Leader` request with a leader, or without one.
 """
 _PAYLOAD_KINDS: tuple[EvidenceKind, ...] = ("sent", "served", "answered")
@@ -138,6 +142,7 @@ class ObservedConnection:
 
     __slots__ = (
         "_client_ns",
+        "_idle_ns",
         "accepted",
         "alert",
         "answered",
@@ -152,6 +157,7 @@ class ObservedConnection:
         "is_half_open",
         "is_over",
         "is_synthesized",
+        "keep_alive",
         "observations",
         "round_trips",
         "saturation",
@@ -177,6 +183,10 @@ class ObservedConnection:
         """Whether the server's host responded to a packet from the client. Keep-alives from the server do not count."""
         self._client_ns = 0
         """The time of the client's latest packet, until one has been acknowledged."""
+        self.keep_alive: Place | None = None
+        """The server's latest keep-alive, unless the client's host has responded."""
+        self._idle_ns = 0
+        """The time of the client's latest packet on the idle connection."""
         self.is_half_open = False
         """Whether the SYN or SYN-ACK was retransmitted after the connection had been accepted."""
         self.handshake: Handshake | None = None
@@ -206,6 +216,20 @@ class ObservedConnection:
         elif time_ns - self._client_ns <= _BRIEF_NS:
             self.is_acknowledged = not has_payload or self.sent.last_ns >= self._client_ns
 
+    def note_idle_ack(self, by_client: bool, place: Place, idle_ns: int) -> Place | None:
+        """Record a bare ACK that came `idle_ns` after the last data. Return an earlier keep-alive that was lost.
+
+        Invariant: a keep-alive counts only if its response, or the client's keep-alive that it answers, would also fall
+        between `MIN_IDLE_NS` and `MAX_IDLE_NS`.
+        """
+        pending = self.keep_alive
+        is_lost = pending is not None and place.time_ns - pending.time_ns > MIN_IDLE_NS
+        if by_client:
+            self.keep_alive, self._idle_ns = None, place.time_ns
+        elif 2 * MIN_IDLE_NS < idle_ns < MAX_IDLE_NS - MIN_IDLE_NS and place.time_ns - self._idle_ns > MIN_IDLE_NS:
+            self.keep_alive = place
+        return pending if is_lost else None
+
     def note_alert(self, alert: End) -> None:
         """Record a TLS record that may be a `close_notify` alert, unless it responds to the peer's alert."""
         if self.alert is None or alert.place.time_ns - self.alert.place.time_ns > _ALERT_NS:
@@ -227,7 +251,7 @@ class ObservedConnection:
         that this assumption was wrong.
         """
         self.client, self.server, self.sent, self.served = self.server, self.client, self.served, self.sent
-        self.alert = self.answered = None
+        self.alert = self.answered = self.keep_alive = None
         if self.end is not None:
             self.end = self.end._replace(by_client=not self.end.by_client)
 
@@ -268,6 +292,8 @@ class ObservedConnection:
             return [] if self.is_brief else self._lifetime(self.served, of_client=False)
         if evidence_kind == "held":
             return self._lifetime(self.sent, of_client=True)
+        if evidence_kind == "lost_keep_alive":
+            return [] if self.keep_alive is None else [self.keep_alive]
         if evidence_kind in ("greeted", "stalled"):
             return [self.hello] if self.hello is not None and self._outcome_of_hello() == evidence_kind else []
         applies = evidence_kind == "accepted" or (evidence_kind == "brief" and self.is_brief)

@@ -16,7 +16,7 @@ cdef int _NOTHING, _NO_DATA, _IN_ORDER, _IGNORED, _MESSAGES, _PAYLOAD, _OTHER, _
 cdef int _STAMPED_WORDS, _WORDS_WITH_SACK, _SERVERS
 cdef Py_ssize_t _TYPE_AT
 cdef long long _STAMP_OPTION, _NO_STAMP
-cdef long long _UNKNOWN, _MASK, _HALF, _ALWAYS_ZERO, _FAR
+cdef long long _UNKNOWN, _MASK, _HALF, _ALWAYS_ZERO, _FAR, _MIN_IDLE_NS, _MAX_IDLE_NS
 cdef int _IPV4, _IPV6, _VLAN, _UDP, _VXLAN_PORT, _LINUX_VXLAN_PORT, _MAX_WRAPPERS
 cdef Py_ssize_t _VXLAN_HEADERS
 cdef object _new_tuple

@@ -9,6 +9,7 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING
 
+from raft_dissect.observed import observations
 from raft_dissect.streams import directions as state
 from raft_dissect.streams import link as link_layers
 from raft_dissect.streams import member_lists, plausibility, reassembly, segments, tunnels
@@ -37,6 +38,7 @@ _MESSAGES, _PAYLOAD, _OTHER, _CLIENT = state.MESSAGES, state.PAYLOAD, state.OTHE
 _UNKNOWN = state.UNKNOWN
 _NO_STAMP = segments.NO_STAMP
 _FAR = reassembly.FAR
+_MIN_IDLE_NS, _MAX_IDLE_NS = observations.MIN_IDLE_NS, observations.MAX_IDLE_NS
 _VXLAN_PORT, _LINUX_VXLAN_PORT = tunnels.VXLAN_PORTS
 _SERVERS, _TYPE_AT = member_lists.SERVERS, member_lists.TYPE_AT
 
@@ -293,6 +295,13 @@ class FastPath:
                 slow(index)
                 continue
             peer = direction.peer
+            if (
+                payload == stop
+                and time_ns - peer.last_ns > _MIN_IDLE_NS
+                and _MIN_IDLE_NS < time_ns - max(direction.last_ns, peer.last_ns) < _MAX_IDLE_NS
+            ):
+                slow(index)  # a keep-alive, or its response
+                continue
             known = peer.reassembly.next
             if flags & _ACK and known != _UNKNOWN:
                 acknowledged = known + ((acknowledgement - known + _HALF) & _MASK) - _HALF

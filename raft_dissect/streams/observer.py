@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.observed.life_signs import LifeSigns
-from raft_dissect.observed.observations import End, Loss, Observations, ObservedConnection
+from raft_dissect.observed.observations import MAX_IDLE_NS, MIN_IDLE_NS, End, Loss, Observations, ObservedConnection
 from raft_dissect.streams.directions import UNKNOWN
 from raft_dissect.streams.segments import ACK, FIN, RST, SYN
 from raft_dissect.streams.tls_handshakes import HANDSHAKE, Handshake
@@ -53,6 +53,7 @@ class Observer:
             direction.host.activity.note(place.time_ns, place.frame, place.file)
         if not observed.is_acknowledged and flags & (ACK | RST) == ACK:
             observed.note_ack(by_client, place.time_ns, segment.length > 0)
+        self._keep_alives(direction, observed, segment, place)
         if flags & (FIN | RST):
             self._ends(direction, observed, End(place, by_client, is_reset=not flags & FIN))
             observed.is_over |= bool(flags & RST) or direction.peer.fin != UNKNOWN
@@ -64,6 +65,16 @@ class Observer:
             self._route(observed).mark("selective", place)
         elif not direction.activity.last_ns and _is_ahead(direction, observed, segment):
             self._route(observed).mark("lost_request" if by_client else "lost_response", place)
+
+    def _keep_alives(self, direction: Direction, observed: ObservedConnection, segment: Segment, place: Place) -> None:
+        """Pair the bare ACKs of a connection that has just become idle. Invariant: the fast path takes none of them."""
+        if segment.length or segment.flags & (SYN | FIN | RST):
+            return
+        idle_ns = place.time_ns - max(direction.last_ns, direction.peer.last_ns)
+        if MIN_IDLE_NS < idle_ns < MAX_IDLE_NS:
+            lost = observed.note_idle_ack(direction.activity is observed.sent, place, idle_ns)
+            if lost is not None:
+                self._route(observed).mark("lost_keep_alive", lost)
 
     def bare_reset(self, direction: Direction, place: Place) -> None:
         """Record a RST without ACK that follows an earlier one, even on a closed connection.

@@ -293,3 +293,15 @@ def test_a_member_that_has_only_just_been_paused_is_not_said_to_have_exited(tmp_
     path.write_bytes(b"".join(pcapng_file([inspected(host(1)), *LEADING, inspected(paused, 9)], 1)))
     line = run("health", "--local", str(path)).out
     assert ("is paused" in line, "is not running" in line) == (True, False)
+
+
+def test_a_follower_whose_host_ignores_keep_alives_is_not_called_hung():
+    """The firewall of 10.77.0.3 blocks its own connections for 5 s, while it still acknowledges the heartbeats."""
+    line = run("health", str(TEST_DATA / "services/dropped-responses.pcapng.xz")).out
+    assert line.startswith("unknown: server 10.77.0.3 was unresponsive for 4.5 s")
+
+
+def test_stalls_with_lost_keep_alives_are_blamed_on_the_network():
+    """The firewall of fd77::1 blocks its own connections for 1.5 s at a time."""
+    line = run("health", str(TEST_DATA / "services/dropped-responses.recurring.pcapng.xz")).out
+    assert "keeps stalling: check the firewalls and the network from server fd77::1 to server fd77::2" in line

@@ -10,6 +10,7 @@ from operator import or_
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.servers.directory import hosts_of
+from raft_dissect.cluster.thresholds import IN_FLIGHT_NS
 from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.observed.life_signs import LifeSigns
 from raft_dissect.util.addresses import is_literal, port_number, split
@@ -152,6 +153,16 @@ class Evidence:
         if (name, evidence_kind, client) not in self._at_port:
             self._at_port[name, evidence_kind, client] = self._signs(self.routes(name, client), evidence_kind)
         return self._at_port[name, evidence_kind, client]
+
+    def has_lost_keep_alive(self, name: ServerName, first_ns: int, last_ns: int) -> bool:
+        """Whether a server's host ignored a keep-alive on one of its outgoing connections to a Raft peer in a period.
+
+        The host of a hung process responds. A firewall or a parallel link can drop only the connection that carries a
+        server's responses, while the requests arrive on another.
+        """
+        last_ns = min(last_ns, self.end.time_ns - IN_FLIGHT_NS)
+        peers = {link.receiver for link in self.links(name) if link.sender == name}
+        return any(self.at_port(peer, "lost_keep_alive", name).within(first_ns, last_ns) for peer in peers)
 
     def requests_from(self, name: ServerName) -> LifeSigns:
         """Return the times at which a server's host sent data to any cluster port, as a Raft peer or as a client."""
