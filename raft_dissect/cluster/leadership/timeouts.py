@@ -147,7 +147,7 @@ def _pace(progress: Progress) -> Pace | None:
 
     Once per interval, a leader checks whether it has been idle for a full interval. Consecutive requests are therefore
     at most two intervals apart, and each heartbeat follows a pause of at least one interval. Percentiles are used
-    instead of the minimum and maximum, because leaders can stall.
+    instead of the minimum and maximum, because leaders can stall. The longest interval never counts.
     """
     counts = progress.intervals.cumulated(_STEPS_NS).counts
     total = counts[-1]
@@ -158,7 +158,7 @@ def _pace(progress: Progress) -> Pace | None:
         """Return the index in `_STEPS` of the interval that has rank `number`, counting from the longest."""
         return bisect_left(counts, total - int(number))
 
-    at_least = _STEPS[step_of_longest(0.1 * (total - counts[0]))] / 2 / _JITTER
+    at_least = _STEPS[step_of_longest(max(0.1 * (total - counts[0]), 1))] / 2 / _JITTER
     heartbeats = min(_heartbeats(progress, counts[0]), total - counts[bisect_left(_STEPS, at_least)])
     if heartbeats < _MIN_HEARTBEATS:
         return Pace(at_least, None)
