@@ -122,11 +122,11 @@ def _past_stalls(own: ServerName, stalled: Mapping[ServerName, PeerHistory]) -> 
     """Describe the outages that the connections have survived. The kernel does not date them."""
     if stalled:
         worst = max(stalled.values(), key=lambda history: history.stalled_ms)
-        suspect = f"the link of {server(own)}" if len(stalled) > 1 else "both hosts and the path"
+        suspect = f"at {server(own)} first" if len(stalled) > 1 else "at both hosts and on the path"
         yield Step(
             f"TCP from {server(own)} to {servers(list(stalled))} has stalled for {duration(worst.stalled_ms / 1000)} "
             f"since it connected ({counted(worst.stalls, 'episode')})",
-            f"check {suspect} for outages and packet loss",
+            f"check for outages and packet loss, {suspect}",
         )
 
 

@@ -273,7 +273,8 @@ def _ends_of_faults(facts: ClusterFacts, gap: LeaderUnknown) -> list[Place | Non
     absences = (found for found in facts.absences if found.overlaps(gap.first, gap.last))
     ends = [found.unwatched or found.ended for found in absences if not _follows(found, gap, facts)]
     # A paused process reads no heartbeat. A host keeps only its last pause, which also stands for the earlier ones.
-    ends += [view.past_pause[1] for view in facts.hosts if view.past_pause and view.past_pause[1] >= gap.first]
+    if any(view.is_paused or (view.past_pause and view.past_pause[1] >= gap.first) for view in facts.hosts):
+        ends.append(gap.last)
     faults = (fault for fault in facts.link_faults if fault.place <= gap.last)
     return ends + [fault.ended for fault in faults if fault.ended is None or fault.ended >= gap.first]
 
@@ -349,7 +350,7 @@ def _silent_leader(gap: LeaderUnknown, before: ServerName, after: ServerName) ->
             "the capture cannot show whether the leader, the network or this host stalled",
             context=f"{then}.",
         ),
-        advice=Advice(f"check the logs and the load of {server(before)} and of this host at that time"),
+        advice=Advice(f"check the network between {server(before)} and this host, and the logs and the load of both"),
         servers=(before,),
         evidence=(place for place in (gap.first, gap.last) if place.frame),
         ended=gap.last,

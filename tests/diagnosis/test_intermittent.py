@@ -69,7 +69,7 @@ def test_a_paused_follower_does_not_blame_its_leader_for_the_heartbeats_that_it_
     """10.77.0.3 is stopped for 7 s at a time."""
     line = run("health", str(TEST_DATA / "services/paused-follower.repeatedly.pcapng.xz")).out
     assert line.startswith("unknown: server 10.77.0.3 is paused")
-    assert "the load of server 10.77.0.1" not in line
+    assert "no heartbeats from leader" not in line
 
 
 @pytest.mark.parametrize(
@@ -305,3 +305,21 @@ def test_stalls_with_lost_keep_alives_are_blamed_on_the_network():
     """The firewall of fd77::1 blocks its own connections for 1.5 s at a time."""
     line = run("health", str(TEST_DATA / "services/dropped-responses.recurring.pcapng.xz")).out
     assert "keeps stalling: check the firewalls and the network from server fd77::1 to server fd77::2" in line
+
+
+def test_a_follower_that_sends_statements_on_a_second_connection_is_unresponsive_rather_than_lagging():
+    """A router drops only the connection with the Raft responses of 10.77.1.1."""
+    line = run("health", str(TEST_DATA / "services/dropped-responses.busy.pcapng.xz")).out
+    assert "2/3 voters up; one more failure loses quorum; server 10.77.1.1 is unresponsive" in line
+
+
+def test_a_follower_that_misses_heartbeats_does_not_conclude_that_the_leader_hung():
+    """A router drops only the connection with the heartbeats for 4 s. The leader keeps its quorum."""
+    line = run("health", str(TEST_DATA / "services/dropped-heartbeats.pcapng.xz")).out
+    assert line.startswith("unknown: no heartbeats from leader 10.77.1.1 for 7.1 s: check the network between")
+
+
+def test_one_pause_of_the_leader_in_a_short_check_is_not_taken_for_slow_timers():
+    """LXD's only voter is stopped for 4 s."""
+    done = run("health", str(TEST_DATA / "services/paused-sole-voter.stand-by.pcapng.xz"))
+    assert (done.code, "its heartbeats paused for up to 4.5 s" in done.out) == (12, True)

@@ -277,6 +277,9 @@ def _is_stall(facts: ClusterFacts, gap: Leaderless) -> bool:
     leader = facts.leader_at(gap.first) if gap.ended_by == "returned" else None
     if leader is None:
         return False
+    has_other_followers = facts.vantage not in (None, leader.leader) and len(quorum(facts, gap.first).voters) > 2
+    if has_other_followers and not facts.absences_of(leader.leader, gap.first, gap.last):
+        return True  # they may have had every heartbeat
     losses = (fault for fault in facts.link_faults if fault.kind == "loss")
     inbound = (lost for lost in facts.unreached if lost[:3] == (leader.leader, facts.vantage, "unacknowledged"))
     is_blocked = any(lost.place <= gap.last and lost.last >= gap.first for lost in inbound)

@@ -70,6 +70,8 @@ class _Server:
         has_unread = self._evidence.sees_tls_hellos or any(self._name == at.transfer_from for at in self._facts.hosts)
         if "host answered" not in episode.attempts or self._facts.estimated or not has_unread:
             return False
+        if self._evidence.has_lost_keep_alive(self._name, episode.begun.time_ns, (episode.ended or self._end).time_ns):
+            return False  # the connection that carried its responses is dead
         since_ns = episode.begun.time_ns + thresholds.TOGETHER_NS
         steady = self._evidence.requests_from(self._name).sustained_from(since_ns, self._timing.following_ns // 2)
         return steady is not None and steady.time_ns == since_ns
@@ -155,7 +157,7 @@ class _Server:
 
     def _was_replaced(self, last: Place, idle: SilentPeriod | None) -> bool:
         is_idle = idle is not None and (idle.until or self._end).time_ns - last.time_ns >= self._timing.campaign_ns
-        return is_idle or any(gap.first == last and gap.ended_by != "capture_end" for gap in self._facts.leaderless)
+        return is_idle or any(gap.first == last and gap.ended_by == "elected" for gap in self._facts.leaderless)
 
     def _returned(self, gap: SilentPeriod, idle: SilentPeriod | None) -> Place | None:
         """Return the packet at which a former leader recovered.
