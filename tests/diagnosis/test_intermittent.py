@@ -106,6 +106,16 @@ def test_a_follower_names_the_leader_whose_heartbeats_have_just_stopped(tmp_path
     assert line.startswith("unknown: no heartbeat from the last leader (server node1) has been seen for 2 s"), line
 
 
+def test_a_carrier_that_returns_after_the_last_inspection_was_still_lost(tmp_path):
+    """The traffic before and after the outage does not show that the inspection was wrong."""
+    look = inspected(host(1, unrouted=(address(2), address(3)), lacks_carrier=True), 7)
+    packets = _traffic(11, range(5, 8), ()).packets()
+    at = next(index for index, packet in enumerate(packets) if packet.time_ns > START + 7 * SECOND)
+    file = tmp_path / "at1.pcapng"
+    file.write_bytes(b"".join(pcapng_file([inspected(host(1)), *packets[:at], look, *packets[at:]], 1)))
+    assert "server node1 had no carrier" in run("health", str(file)).out
+
+
 def test_a_follower_does_not_take_its_own_outages_for_pauses_of_the_leader(tmp_path):
     script = Script()
     for second in (second for second in range(65) if second % 20 not in (5, 6)):

@@ -112,7 +112,7 @@ def _histories(facts: HostFacts, names: Mapping[str, ServerName]) -> dict[Server
 def _attributed(view: HostView, facts: ClusterFacts, evidence: Evidence, observations: Observations) -> HostView:
     """Keep what a host shows about its peers. A failed probe counts only if routes, addresses and links worked."""
     unrouted = view.unrouted
-    view = view._replace(missing_routes=_missing_routes(facts, view))
+    view = view._replace(missing_routes=_missing_routes(facts, view, evidence))
     # In merged captures, the list has the lookups of only one host.
     listed = [entry for entry in facts.listed if entry.member in view.facts.members]
     view = view._replace(same_address=_same_address(listed), misresolved=_misresolved(facts, view, listed))
@@ -144,9 +144,9 @@ def _was_probed_faster(
     return bool(probe and probe.answered_ns and probe.answered_ns - probe.time_ns < seconds * SECOND_NS)
 
 
-def _missing_routes(facts: ClusterFacts, view: HostView) -> MissingRoutes:
+def _missing_routes(facts: ClusterFacts, view: HostView, evidence: Evidence) -> MissingRoutes:
     """Correct the missing routes by the traffic: they are back, or routing rules treat the server differently."""
-    starts = [start for name in view.unrouted if (start := _exchanging_since(facts, view, name))]
+    starts = [start for name in view.unrouted if (start := _exchanging_since(facts, view, name, evidence))]
     if not starts:
         return view.missing_routes
     was_silent = min(starts).time_ns > max(view.place.time_ns, view.first.time_ns + facts.timing.following_ns)
@@ -182,10 +182,12 @@ def _misresolved(facts: ClusterFacts, view: HostView, listed: Sequence[ListedSer
     return () if is_responding else tuple(name for name in names if name != view.server)
 
 
-def _exchanging_since(facts: ClusterFacts, view: HostView, peer: ServerName) -> Place | None:
-    """Return a peer's first message, if it keeps sending new ones to a host, which needs that host's ACKs."""
+def _exchanging_since(facts: ClusterFacts, view: HostView, peer: ServerName, evidence: Evidence) -> Place | None:
+    """Return since when a peer has kept sending new messages to a host, which needs that host's ACKs."""
     known = facts.server(peer)
     if view.is_stopped or known is None or known.first_seen is None or known.last_seen is None:
         return None
-    is_steady = is_sending(facts, peer) and known.last_seen.time_ns - known.first_seen.time_ns >= SECOND_NS
-    return known.first_seen if is_steady else None
+    since, until = evidence.packets(peer).gap_at(view.place.time_ns) or (None, None)
+    was_silent = since is not None and (until or evidence.end).time_ns - since.time_ns > facts.timing.pause_ns
+    first = until if was_silent else known.first_seen
+    return first if first and is_sending(facts, peer) and known.last_seen.time_ns - first.time_ns >= SECOND_NS else None
