@@ -257,7 +257,7 @@ def _mtu(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Desc
             f"{segments} were never acknowledged, while smaller ones arrived",
         ),
         Advice(
-            "check the MTU of the path (VPN, VXLAN, bridge, jumbo frames)",
+            "check the MTU of the path (VPN, VXLAN, bridge, jumbo frames), then stateful firewalls",
             f"To see whether full-sized packets from {server(faults[0].sender)} pass, run {FULL_SIZED_PING}.",
         ),
     )

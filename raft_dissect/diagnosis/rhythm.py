@@ -75,8 +75,8 @@ def stalling_followers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
         span = seconds_between(stalls[0][0], stalls[-1][1])
         if sum(seconds) < _MIN_STALLED_SHARE * span:
             continue
-        if evidence.has_lost_keep_alive(name, since_ns, end_ns):
-            cause = "and its host ignored TCP keep-alives"
+        if evidence.was_interrupted(name, since_ns, end_ns):
+            cause = "and its connection lost packets meanwhile"
             advice = Advice(f"check the firewalls and the network from {server(name)} to {server(leader.leader)}")
         elif evidence.sees_tcp:
             cause = "although its host kept sending TCP ACKs"

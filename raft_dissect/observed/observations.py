@@ -68,7 +68,7 @@ EvidenceKind = Literal[
     "selective",
     "lost_request",
     "lost_response",
-    "lost_keep_alive",
+    "interrupted",
     "led",
     "leaderless",
 ]
@@ -85,7 +85,8 @@ EvidenceKind = Literal[
 - `selective`: small segments arrived, but a large one did not.
 - `lost_request`, `lost_response`: the sequence number of a bare ACK shows that the client, or the server, has sent data
   which neither the capture nor its peer has received.
-- `lost_keep_alive`: the client's host ignored a keep-alive, seconds after the connection's last data.
+- `interrupted`: a connection that seemed idle for seconds was losing packets. The client's host ignored a keep-alive,
+  or its next packet showed that it had data to retransmit.
 - `led`, `leaderless`: the server answered dqlite's `Leader` request with a leader, or without one.
 """
 _PAYLOAD_KINDS: tuple[EvidenceKind, ...] = ("sent", "served", "answered")
@@ -292,7 +293,7 @@ class ObservedConnection:
             return [] if self.is_brief else self._lifetime(self.served, of_client=False)
         if evidence_kind == "held":
             return self._lifetime(self.sent, of_client=True)
-        if evidence_kind == "lost_keep_alive":
+        if evidence_kind == "interrupted":
             return [] if self.keep_alive is None else [self.keep_alive]
         if evidence_kind in ("greeted", "stalled"):
             return [self.hello] if self.hello is not None and self._outcome_of_hello() == evidence_kind else []

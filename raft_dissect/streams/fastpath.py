@@ -296,11 +296,11 @@ class FastPath:
                 continue
             peer = direction.peer
             if (
-                payload == stop
+                (payload == stop or not is_next)
                 and time_ns - peer.last_ns > _MIN_IDLE_NS
                 and _MIN_IDLE_NS < time_ns - max(direction.last_ns, peer.last_ns) < _MAX_IDLE_NS
             ):
-                slow(index)  # a keep-alive, or its response
+                slow(index)  # a keep-alive, its response, or a late retransmission
                 continue
             known = peer.reassembly.next
             if flags & _ACK and known != _UNKNOWN:

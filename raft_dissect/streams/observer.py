@@ -53,7 +53,7 @@ class Observer:
             direction.host.activity.note(place.time_ns, place.frame, place.file)
         if not observed.is_acknowledged and flags & (ACK | RST) == ACK:
             observed.note_ack(by_client, place.time_ns, segment.length > 0)
-        self._keep_alives(direction, observed, segment, place)
+        self._while_idle(direction, observed, segment, place)
         if flags & (FIN | RST):
             self._ends(direction, observed, End(place, by_client, is_reset=not flags & FIN))
             observed.is_over |= bool(flags & RST) or direction.peer.fin != UNKNOWN
@@ -66,15 +66,16 @@ class Observer:
         elif not direction.activity.last_ns and _is_ahead(direction, observed, segment):
             self._route(observed).mark("lost_request" if by_client else "lost_response", place)
 
-    def _keep_alives(self, direction: Direction, observed: ObservedConnection, segment: Segment, place: Place) -> None:
-        """Pair the bare ACKs of a connection that has just become idle. Invariant: the fast path takes none of them."""
-        if segment.length or segment.flags & (SYN | FIN | RST):
-            return
+    def _while_idle(self, direction: Direction, observed: ObservedConnection, segment: Segment, place: Place) -> None:
+        """Look for losses on a connection that has just become idle. The fast path takes only its new data."""
         idle_ns = place.time_ns - max(direction.last_ns, direction.peer.last_ns)
-        if MIN_IDLE_NS < idle_ns < MAX_IDLE_NS:
-            lost = observed.note_idle_ack(direction.activity is observed.sent, place, idle_ns)
-            if lost is not None:
-                self._route(observed).mark("lost_keep_alive", lost)
+        if not MIN_IDLE_NS < idle_ns < MAX_IDLE_NS or segment.flags & (SYN | FIN | RST):
+            return
+        by_client = direction.activity is observed.sent
+        if not segment.length and (lost := observed.note_idle_ack(by_client, place, idle_ns)) is not None:
+            self._route(observed).mark("interrupted", lost)
+        if by_client and _is_retransmitting(direction, segment):
+            self._route(observed).mark("interrupted", place)
 
     def bare_reset(self, direction: Direction, place: Place) -> None:
         """Record a RST without ACK that follows an earlier one, even on a closed connection.
@@ -224,3 +225,14 @@ def _is_ahead(direction: Direction, observed: ObservedConnection, segment: Segme
     if direction.reassembly.next == UNKNOWN and (observed.is_acknowledged or direction.peer.activity.last_ns):
         return False  # the fast path takes such packets, and the result must not depend on the path
     return direction.reassembly.position(segment.sequence) > acknowledged + 1
+
+
+def _is_retransmitting(direction: Direction, segment: Segment) -> bool:
+    """Whether a segment repeats old data, or is a bare ACK beyond the data that has arrived."""
+    queue = direction.reassembly
+    if queue.next == UNKNOWN or direction.stream.synthesized:
+        return False
+    position = queue.position(segment.sequence)
+    if segment.length:
+        return segment.length > 1 and position + segment.length <= queue.next  # a single byte is a keep-alive
+    return position > max(queue.next, queue.acknowledged)

@@ -154,15 +154,15 @@ class Evidence:
             self._at_port[name, evidence_kind, client] = self._signs(self.routes(name, client), evidence_kind)
         return self._at_port[name, evidence_kind, client]
 
-    def has_lost_keep_alive(self, name: ServerName, first_ns: int, last_ns: int) -> bool:
-        """Whether a server's host ignored a keep-alive on one of its outgoing connections to a Raft peer in a period.
+    def was_interrupted(self, name: ServerName, first_ns: int, last_ns: int) -> bool:
+        """Whether one of a server's outgoing connections to a Raft peer lost packets while it seemed idle in a period.
 
-        The host of a hung process responds. A firewall or a parallel link can drop only the connection that carries a
-        server's responses, while the requests arrive on another.
+        The host of a hung process responds to keep-alives, and has nothing to retransmit. A firewall or a parallel
+        link can drop only the connection that carries a server's responses, while the requests arrive on another.
         """
         last_ns = min(last_ns, self.end.time_ns - IN_FLIGHT_NS)
         peers = {link.receiver for link in self.links(name) if link.sender == name}
-        return any(self.at_port(peer, "lost_keep_alive", name).within(first_ns, last_ns) for peer in peers)
+        return any(self.at_port(peer, "interrupted", name).within(first_ns, last_ns) for peer in peers)
 
     def requests_from(self, name: ServerName) -> LifeSigns:
         """Return the times at which a server's host sent data to any cluster port, as a Raft peer or as a client."""

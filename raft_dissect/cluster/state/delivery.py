@@ -67,7 +67,7 @@ class Delivery:
             return episode.observing("host answered", *outcomes)
         is_delivered = is_stalled or (self._receives(begun, ended) and not self._may_be_in_backoff(begun, until))
         is_delivered = is_delivered and not self._has_responded(begun, until)
-        is_delivered = is_delivered and not evidence.has_lost_keep_alive(self._name, begun.time_ns, until.time_ns)
+        is_delivered = is_delivered and not evidence.was_interrupted(self._name, begun.time_ns, until.time_ns)
         is_due = is_delivered and not is_starting and not self._may_have_backlog(begun, until)
         return episode.observing("host answered", "link answered") if is_due else episode.observing("host answered")
 

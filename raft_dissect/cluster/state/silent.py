@@ -70,7 +70,7 @@ class _Server:
         has_unread = self._evidence.sees_tls_hellos or any(self._name == at.transfer_from for at in self._facts.hosts)
         if "host answered" not in episode.attempts or self._facts.estimated or not has_unread:
             return False
-        if self._evidence.has_lost_keep_alive(self._name, episode.begun.time_ns, (episode.ended or self._end).time_ns):
+        if self._evidence.was_interrupted(self._name, episode.begun.time_ns, (episode.ended or self._end).time_ns):
             return False  # the connection that carried its responses is dead
         since_ns = episode.begun.time_ns + thresholds.TOGETHER_NS
         steady = self._evidence.requests_from(self._name).sustained_from(since_ns, self._timing.following_ns // 2)
