@@ -12,7 +12,7 @@ from raft_dissect.cluster.leadership.elections import Elections
 from raft_dissect.cluster.leadership.leaderless import LeaderlessTimes
 from raft_dissect.cluster.leadership.leaders import Leaders
 from raft_dissect.cluster.leadership.terms import Terms
-from raft_dissect.cluster.leadership.timeouts import election_timeout, pace_of, runs_dqlite
+from raft_dissect.cluster.leadership.timeouts import DQLITE_DEFAULT, election_timeout, pace_of, runs_dqlite
 from raft_dissect.cluster.leadership.transfers import Transfers
 from raft_dissect.cluster.network.evidence import Evidence
 from raft_dissect.cluster.network.paths import Paths
@@ -397,6 +397,8 @@ class Analysis:
                 yield progress.follower.name, progress.recoveries.latest
 
     def _timeout(self) -> ElectionTimeout:
+        if self.inspected and any(found.facts.has_default_timers for found in self.inspected.inspections):
+            return DQLITE_DEFAULT  # a short check with two outages has too few heartbeats for an estimate
         servers = self.servers.all()
         is_dqlite = runs_dqlite(servers, {server.family for server in servers})
         return election_timeout(pace_of(self.replication.progresses()), self.elections.waits, is_dqlite=is_dqlite)

@@ -287,6 +287,11 @@ class HostFacts(NamedTuple):
     """Whether go-dqlite's `info.yaml` is missing or damaged. Only a start reads it."""
 
     @property
+    def has_default_timers(self) -> bool:
+        """Whether the server is LXD or Incus, neither of which has a setting for Raft's timers."""
+        return self.log_idle_seconds is not None
+
+    @property
     def is_paused(self) -> bool:
         """Whether the local server's process exists, but is stopped or frozen."""
         return self.process is not None and self.process.is_paused

@@ -59,6 +59,10 @@ class ElectionTimeout(NamedTuple):
     """None if the capture shows neither heartbeats nor elections."""
 
 
+DQLITE_DEFAULT = ElectionTimeout(DQLITE, DQLITE, DQLITE)
+"""The timeout of a server that is known to use dqlite's defaults."""
+
+
 class Pace(NamedTuple):
     """Bounds of a leader's heartbeat interval in seconds, derived from the intervals between its requests."""
 

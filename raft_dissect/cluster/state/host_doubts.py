@@ -189,7 +189,7 @@ def _pauses(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> Writ
     """
     if facts.current_leader is None or any(view.was_paused for view in facts.hosts):
         return None  # a paused follower reads its heartbeats late
-    is_lxd = any(view.facts.log_idle_seconds is not None for view in facts.hosts)
+    is_lxd = any(view.facts.has_default_timers for view in facts.hosts)
     # The leader skips a heartbeat after sending entries, so two intervals are normal.
     least_ns = 3 * max(timing(DQLITE).heartbeat_ns, 0 if is_lxd else facts.timing.heartbeat_ns)
     end_ns = evidence.end.time_ns

@@ -145,6 +145,11 @@ class _Periods:
             for absence in self._blinding
         )
         is_blind |= any(found.first <= gap.last and gap.first <= found.last for found in self._misaddressed)
+        # After an outage of the observer's own link, heartbeats wait in TCP's backoff, and old vote requests arrive.
+        returns = (view.missing_routes.ended for view in facts.hosts if view.server == facts.vantage)
+        is_blind |= any(
+            back and gap.first.time_ns - thresholds.RETRY_NS <= back.time_ns <= gap.last.time_ns for back in returns
+        )
         if gap.begins and self._evidence is not None:  # the capture may have dropped the observer's own outage
             is_blind |= bool(self._evidence.drops.within(gap.first.time_ns - thresholds.RETRY_NS, gap.first.time_ns))
         return not is_blind or _others_kept_campaigning(facts, gap, self._evidence)
