@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.facts import Absence, ClusterFacts, Election, Leadership, ServerName
+    from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.quorum import Quorum
 
@@ -269,14 +270,22 @@ def _is_explained(facts: ClusterFacts, gap: LeaderUnknown) -> bool:
 
 
 def _ends_of_faults(facts: ClusterFacts, gap: LeaderUnknown) -> list[Place | None]:
-    """Return the end of each absence, link fault and local pause that may explain a period; None if it is ongoing."""
+    """Return the end of each absence, link fault and local fault that may explain a period; None if it is ongoing."""
     absences = (found for found in facts.absences if found.overlaps(gap.first, gap.last))
     ends = [found.unwatched or found.ended for found in absences if not _follows(found, gap, facts)]
-    # A paused process reads no heartbeat. A host keeps only its last pause, which also stands for the earlier ones.
-    if any(view.is_paused or (view.past_pause and view.past_pause[1] >= gap.first) for view in facts.hosts):
-        ends.append(gap.last)
+    ends += [gap.last for view in facts.hosts if _had_local_fault(view, gap.first)]
     faults = (fault for fault in facts.link_faults if fault.place <= gap.last)
     return ends + [fault.ended for fault in faults if fault.ended is None or fault.ended >= gap.first]
+
+
+def _had_local_fault(view: HostView, since: Place) -> bool:
+    """Whether a host's process was paused, or its link was down, at any time since a packet.
+
+    Either makes it miss heartbeats. A host keeps only its last such fault, which also stands for the earlier ones.
+    """
+    link = view.missing_routes
+    was_paused = view.is_paused or (view.past_pause is not None and view.past_pause[1] >= since)
+    return was_paused or (link.lacks_carrier and (link.ended is None or link.ended >= since))
 
 
 def _follows(absence: Absence, gap: LeaderUnknown, facts: ClusterFacts) -> bool:

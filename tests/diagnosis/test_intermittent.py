@@ -116,6 +116,19 @@ def test_a_carrier_that_returns_after_the_last_inspection_was_still_lost(tmp_pat
     assert "server node1 had no carrier" in run("health", str(file)).out
 
 
+def test_a_follower_that_lost_its_carrier_does_not_suspect_the_leader(tmp_path):
+    script = Script()
+    for time in (*range(0, 5000, 500), *range(13_000, 16_000, 500)):
+        script.at(time).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
+    down = host(2, unrouted=(address(1), address(3)), lacks_carrier=True)
+    looks = [inspected(host(2)), inspected(down, 7), inspected(host(2), 12.9)]
+    file = tmp_path / "at2.pcapng"
+    timeline = sorted([*script.packets(), *looks], key=lambda item: getattr(item, "place", item).time_ns)
+    file.write_bytes(b"".join(pcapng_file(timeline, 1)))
+    line = run("health", str(file)).out
+    assert ("server node2 had no carrier" in line, "no heartbeats from leader" in line) == (True, False), line
+
+
 def test_a_follower_does_not_take_its_own_outages_for_pauses_of_the_leader(tmp_path):
     script = Script()
     for second in (second for second in range(65) if second % 20 not in (5, 6)):

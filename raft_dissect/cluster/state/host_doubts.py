@@ -187,8 +187,10 @@ def _pauses(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> Writ
     A starved leader looks like one with slow timers, but LXD and Incus are assumed to use the default ones. Slow timers
     are measured before their intervals can pass for recurring pauses.
     """
-    if facts.current_leader is None or any(view.was_paused for view in facts.hosts):
-        return None  # a paused follower reads its heartbeats late
+    if facts.current_leader is None or any(
+        view.was_paused or view.recent_counts.carrier_losses for view in facts.hosts
+    ):
+        return None  # the host's own fault delays the heartbeats, and is the more specific doubt
     is_lxd = any(view.facts.has_default_timers for view in facts.hosts)
     # The leader skips a heartbeat after sending entries, so two intervals are normal.
     least_ns = 3 * max(timing(DQLITE).heartbeat_ns, 0 if is_lxd else facts.timing.heartbeat_ns)
