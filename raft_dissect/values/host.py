@@ -288,7 +288,7 @@ class HostFacts(NamedTuple):
 
     @property
     def has_default_timers(self) -> bool:
-        """Whether the server is LXD or Incus, neither of which has a setting for Raft's timers."""
+        """Whether the log shows LXD or Incus, neither of which has a setting for Raft's timers."""
         return self.log_idle_seconds is not None
 
     @property

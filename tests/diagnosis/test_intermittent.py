@@ -118,8 +118,10 @@ def test_a_carrier_that_returns_after_the_last_inspection_was_still_lost(tmp_pat
 
 def test_a_follower_that_lost_its_carrier_does_not_suspect_the_leader(tmp_path):
     script = Script()
-    for time in (*range(0, 5000, 500), *range(13_000, 16_000, 500)):
-        script.at(time).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
+    for time in (*range(0, 5000, 500), 9000, *range(13_000, 16_000, 500)):
+        if time != 9000:  # the follower's own packet shows that the capture kept running
+            script.at(time).append(1, 2, 2, (1, 1))
+        script.at(time + 1).result(2, 1, 2, 1)
     down = host(2, unrouted=(address(1), address(3)), lacks_carrier=True)
     looks = [inspected(host(2)), inspected(down, 7), inspected(host(2), 12.9)]
     file = tmp_path / "at2.pcapng"
