@@ -366,6 +366,8 @@ class Analysis:
         answered = [frozenset((leader.resolved.name, each.follower.resolved.name)) for each in own if each.answered]
         if answered:
             return failing.issuperset(answered)
+        if any(frozenset((leader.resolved.name, each.follower.resolved.name)) in failing for each in own):
+            return True  # only a response would show that the requests are new
         # Heartbeats share a segment only after they have waited for an acknowledgement.
         return end_ns - leader_term.last_ns >= thresholds.JUST_NOW_NS or any(each.heartbeats > 1 for each in own)
 

@@ -353,3 +353,8 @@ def test_a_follower_whose_kernel_is_retransmitting_to_the_leader_is_not_unrespon
     events = run("events", str(TEST_DATA / "services/responses-in-backoff.pcapng.xz")).out
     assert "Connection attempts from server 10.77.0.3 to server 10.77.0.1 got no response" in events
     assert "unresponsive" not in events
+
+
+def test_a_retransmitted_heartbeat_at_the_end_of_a_check_does_not_make_a_former_leader_lead():
+    """10.77.0.1 was cut off 26 s earlier, and stepped down. TCP repeats its last heartbeats 0.3 s before the end."""
+    assert " is leader" not in line("former-leader-retransmits")
