@@ -131,7 +131,7 @@ def _past_stalls(own: ServerName, stalled: Mapping[ServerName, PeerHistory]) -> 
 
 
 def has_past_stalls(history: PeerHistory) -> bool:
-    """Whether a connection has waited for retransmissions for seconds, and for a noticeable share of its life."""
+    """Whether a connection has awaited retransmissions for at least a second, and a noticeable share of its life."""
     return history.stalled_ms >= max(_STALLED_MS, _STALLED_SHARE * history.quiet_ms)
 
 
