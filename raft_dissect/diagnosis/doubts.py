@@ -13,7 +13,7 @@ from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.diagnosis.client_doubts import awaited_handshake
 from raft_dissect.diagnosis.commits import awaits_leader, voters_in_stall
 from raft_dissect.diagnosis.findings import Step
-from raft_dissect.diagnosis.hints import has_past_losses, has_past_stalls, raft_histories
+from raft_dissect.diagnosis.histories import unproven_paths
 from raft_dissect.diagnosis.hosts import CHECK_PAUSE
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.upgrades import unaccounted_members
@@ -201,7 +201,7 @@ def _possible_member(facts: ClusterFacts, members: Quorum) -> Step | None:
 
 
 def _of_leader(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | None:
-    return _more_followers(facts, view) or _poor_paths(facts, view, members) or _unproven_paths(facts, view)
+    return _more_followers(facts, view) or _poor_paths(facts, view, members) or unproven_paths(facts, view)
 
 
 def _more_followers(facts: ClusterFacts, view: HostView) -> Step | None:
@@ -229,24 +229,6 @@ def _poor_paths(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | 
         f"its path to {servers(names)} is so slow or lossy that writes may fail there",
         f"run `health` on {servers(names)}",
     )
-
-
-def _unproven_paths(facts: ClusterFacts, view: HostView) -> Step | None:
-    """Return the doubt about voters that have had trouble before the check, until they have worked for a while.
-
-    A short check can fall between two restarts, or between two bursts of packet loss.
-    """
-    histories = {name: found for name, found in raft_histories(facts, view).items() if name in voters_of(facts)}
-    end_ns = (facts.end or view.place).time_ns
-    opened = {name: view.place.time_ns - history.quiet_ms * 1_000_000 for name, history in histories.items()}
-    if young := [name for name, opened_ns in opened.items() if end_ns - opened_ns < STABLE_NS]:
-        action = "unless a start or an election was planned, check the logs; capture for longer"
-        return Step(f"its connections with {servers(young)} were opened moments ago", action)
-    is_short = end_ns - view.first.time_ns < STABLE_NS
-    lossy = [name for name, history in histories.items() if has_past_losses(history) or has_past_stalls(history)]
-    if is_short and lossy:
-        return Step(f"the packet loss to {servers(lossy)} may recur", "capture for longer")
-    return None
 
 
 def _uncounted(facts: ClusterFacts, members: Quorum) -> Step | None:
