@@ -37,10 +37,13 @@ _SOLICITED = 0x40
 _MAX_NESTING = 8
 _MAX_ASKED = 1000
 """Maximum tracked pairs of requester and target. A network scan creates many."""
-_ASKED_AGAIN_NS = 5_000_000_000
-"""A request after a longer pause starts a new series."""
-_COPY_NS = 500_000_000
-"""Identical requests within this time are one request captured at several points, such as the ports of a bridge."""
+_REPEATED_NS = range(900_000_000, 5_000_000_001)
+"""The time until an unanswered request is repeated. An earlier one shows that the host has flushed its entry."""
+_COPY_NS, _MERGED_COPY_NS = 100_000_000, 500_000_000
+"""Identical requests within this time are one request captured at several points, such as the ports of a bridge.
+
+The clocks of several files agree less well.
+"""
 _UNANSWERED_REQUESTS = 3
 """This many consecutive requests prove that the target did not reply."""
 _PROBING_NS = 4_000_000_000
@@ -58,6 +61,10 @@ class _Resolution(NamedTuple):
     times: int
     last_seen_ns: int = 0
     """When the target had last been seen, as of the latest request; 0 if never."""
+
+
+def _is_copy(first: Place, second: Place) -> bool:
+    return second.time_ns - first.time_ns < (_COPY_NS if first.file == second.file else _MERGED_COPY_NS)
 
 
 class Notices:
@@ -186,10 +193,10 @@ class Notices:
         self._observed.hardware.confirm(requester, place.time_ns)
         self._observed.neighbours.note_request(requester, target, place.time_ns)
         resolution = self._resolutions.get(key)
-        if resolution is not None and place.time_ns - resolution.last.time_ns < _COPY_NS:
+        if resolution is not None and _is_copy(resolution.last, place):
             return
         self._resolutions.pop(key, None)
-        if resolution is None or place.time_ns - resolution.last.time_ns > _ASKED_AGAIN_NS:
+        if resolution is None or place.time_ns - resolution.last.time_ns not in _REPEATED_NS:
             is_probing = requester in self._probed_ns and place.time_ns - self._probed_ns[requester] <= _PROBING_NS
             if is_probing or self._recent_probe_port(requester, target, place.time_ns) is not None:
                 return

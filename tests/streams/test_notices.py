@@ -133,6 +133,12 @@ def test_requests_minutes_apart_are_not_a_series() -> None:
     assert emitted([ASKED] * 5, step_ns=60 * SECOND) == []
 
 
+@pytest.mark.parametrize("step_ms", [300, 600])
+def test_requests_that_come_before_a_repetition_is_due_are_not_a_series(step_ms: int) -> None:
+    """The requester keeps losing its entry, and a third host's capture lacks the unicast replies."""
+    assert emitted([ASKED_6] * 10, step_ms * MILLISECOND) == []
+
+
 def test_a_request_captured_on_each_port_of_a_bridge_counts_once() -> None:
     assert emitted([ASKED, ASKED, ASKED, ASKED, ANSWERED], step_ns=MILLISECOND // 100) == []
 
