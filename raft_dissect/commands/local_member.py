@@ -133,9 +133,9 @@ def _stopped(options: argparse.Namespace) -> list[str]:
         if options.data_dir is None:
             return stopped_directories(options.port)
         folder = os.path.realpath(options.data_dir)
-        if not os.listdir(folder):
-            usage(_EMPTY.format(options.data_dir))
-        if read_small_files(folder).own is None:
+        if read_small_files(folder).own is None:  # the directory of an LXD spare is empty, but has a ../local.db
+            if not os.listdir(folder):
+                usage(_EMPTY.format(options.data_dir))
             usage(
                 f"{options.data_dir} is not the Raft directory of a member, or its identity is damaged: it needs an "
                 "info.yaml, or a ../local.db whose `cluster.https_address` is in `raft_nodes`"

@@ -1,7 +1,9 @@
 """Finding a member in a restart loop, or one that has forgotten its cluster or lost its data."""
 
 import os
+import sqlite3
 from argparse import Namespace
+from contextlib import closing
 
 import pytest
 
@@ -14,7 +16,7 @@ from raft_dissect.commands.exits import usage
 from raft_dissect.disk import host
 from raft_dissect.values import MemberList
 from tests.support.build.directories import member, write
-from tests.support.drive.command import run
+from tests.support.drive.command import run, run_process
 
 EXITED, RUNNING = (LocalServer(pid, "node", (), None) for pid in (1 << 30, 1))
 
@@ -54,3 +56,17 @@ def test_an_empty_data_directory_of_a_product_is_named_if_no_server_runs(monkeyp
     monkeypatch.setattr(local_member, "detect", lambda _: usage("no running Raft server found"))
     done = run("health")
     assert (done.code, f"{tmp_path} is empty; check the service's log" in done.err) == (2, is_wiped)
+
+
+@pytest.mark.parametrize(("role", "is_damaged"), [(2, False), (0, True)], ids=["spare", "voter"])
+def test_the_empty_raft_directory_of_a_stopped_lxd_member_is_damaged_only_for_a_voter(tmp_path, role, is_damaged):
+    (tmp_path / "global").mkdir()
+    with closing(sqlite3.connect(tmp_path / "local.db")) as database:
+        database.executescript(
+            "CREATE TABLE raft_nodes (id INTEGER PRIMARY KEY, address, role, name);"
+            "CREATE TABLE config (id INTEGER PRIMARY KEY, key, value);"
+            f"INSERT INTO raft_nodes VALUES (1, '10.0.0.1:8443', 0, 'a'), (2, '10.0.0.2:8443', {role}, 'b');"
+            "INSERT INTO config VALUES (1, 'cluster.https_address', '10.0.0.2:8443')"
+        )
+    done = run_process("health", "--data-dir", str(tmp_path / "global"))
+    assert (done.code, "server b is not running" in done.out, "damaged" in done.out) == (12, True, is_damaged)
