@@ -22,6 +22,7 @@ from raft_dissect.commands.each_options import add_each, wants_each
 from raft_dissect.commands.exits import HEALTH, complain, ignore_broken_pipe, usage
 from raft_dissect.commands.members import load_members
 from raft_dissect.commands.referral import (
+    awaits_outage,
     awaits_write,
     began_late,
     inspected_seconds,
@@ -99,7 +100,7 @@ class _StopRule(NamedTuple):
     most: float
     """The maximum capture duration in seconds. It takes precedence over `least`, the minimum."""
     in_doubt: float
-    """Replaces `most` while the latest writes leave the state in doubt."""
+    """Replaces `most` while the state is in doubt, or a series of outages may continue."""
     states: tuple[HealthState, ...]
     """The health states that end the capture once `least` seconds have elapsed."""
 
@@ -331,7 +332,6 @@ def _watch(
     dissection: Dissection, capture: Capturing, stop: _StopRule, options: argparse.Namespace, detected: Sources | None
 ) -> Report:
     """Capture until the state is conclusive or the time is up, and return the report."""
-    from raft_dissect.report.health import worst
     from raft_dissect.results.builder import ReportBuilder
 
     builder = ReportBuilder()
@@ -346,15 +346,9 @@ def _watch(
             continue
         report = builder.report(dissection, tick_ns)
         found = _conditions(report, options)
-        has_doubts = any(condition.has_doubts for condition in found)
-        is_late = passed >= (stop.in_doubt if has_doubts else stop.most)
-        is_final = not (options.seconds or options.wait or options.local or has_doubts)
-        is_conclusive = worst(found) in stop.states or (
-            is_final and sees_all_it_can(report, found, detected, needs_write=options.probe)
-        )
-        is_awaiting = (awaits_write(report, found) or may_recur(report, found)) and not options.nagios
-        if is_final and (began_late(report, found) or may_have_second_fault(report, found) or is_awaiting):
-            is_conclusive = False
+        is_prolonged = any(each.has_doubts for each in found) or (not options.local and awaits_outage(report, found))
+        is_late = passed >= (stop.in_doubt if is_prolonged else stop.most)
+        is_conclusive = _is_conclusive(report, found, stop, options, detected)
         if is_late or (is_conclusive and not _is_pending(dissection, options, detected)):
             is_blind = all(each.state == "unknown" and each.leader is None for each in found)
             # A recording gets the buffered packets too, and must give the same verdict.
@@ -364,6 +358,20 @@ def _watch(
             break
         builder.forget(tick_ns - _HISTORY_NS, dissection)
     return builder.report(dissection)
+
+
+def _is_conclusive(
+    report: Report, found: tuple[Condition, ...], stop: _StopRule, options: argparse.Namespace, detected: Sources | None
+) -> bool:
+    """Whether a longer watch would add nothing to the conditions."""
+    from raft_dissect.report.health import worst
+
+    if options.seconds or options.wait or options.local or any(condition.has_doubts for condition in found):
+        return worst(found) in stop.states
+    awaited = () if options.nagios else (awaits_write, may_recur, awaits_outage)
+    if any(should_continue(report, found) for should_continue in (began_late, may_have_second_fault, *awaited)):
+        return False
+    return worst(found) in stop.states or sees_all_it_can(report, found, detected, needs_write=options.probe)
 
 
 def _drain(capture: Capturing, batches: Iterator[tuple[MessageBatch, int | None]], builder: ReportBuilder) -> None:

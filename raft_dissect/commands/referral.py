@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from itertools import zip_longest
+from itertools import starmap, zip_longest
 from typing import TYPE_CHECKING
 
 from raft_dissect.util.addresses import is_place, split
@@ -83,6 +83,17 @@ def may_recur(report: Report, conditions: tuple[Condition, ...]) -> bool:
         for view in facts.hosts
         if view.place.time_ns - view.first.time_ns < STABLE_NS
     )
+
+
+def awaits_outage(report: Report, conditions: tuple[Condition, ...]) -> bool:
+    """Whether a check without a fault should last until the next outage is overdue, after a series of them.
+
+    That is no doubt either, or a monitoring check would stay `unknown` for hours after a repair.
+    """
+    from raft_dissect.diagnosis.histories import expects_stall  # imported lazily: start-up time
+
+    views = ((facts, view) for facts in report.all_clusters for view in facts.hosts)
+    return all(found.state in ("healthy", "unknown") for found in conditions) and any(starmap(expects_stall, views))
 
 
 def may_have_second_fault(report: Report, conditions: tuple[Condition, ...]) -> bool:

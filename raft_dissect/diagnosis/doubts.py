@@ -13,7 +13,7 @@ from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.diagnosis.client_doubts import awaited_handshake
 from raft_dissect.diagnosis.commits import awaits_leader, voters_in_stall
 from raft_dissect.diagnosis.findings import Step
-from raft_dissect.diagnosis.histories import unproven_paths
+from raft_dissect.diagnosis.histories import recent_stall, unproven_paths
 from raft_dissect.diagnosis.hosts import CHECK_PAUSE
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.upgrades import unaccounted_members
@@ -154,6 +154,8 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
             return young
         if view.server == leader and (own := _of_leader(facts, view, members)) is not None:
             return own
+        if (stall := recent_stall(facts, view)) is not None:
+            return stall
     # While the roles are unknown, any server that the leader tries may be a voter.
     tried = () if members.is_known else (failure.receiver for failure in facts.unreached if failure.sender == leader)
     watched = [name for name in dict.fromkeys((*members.voters, *tried, follower)) if name is not None]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from itertools import takewhile
+from math import inf
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.util.reprs import brief, counts
@@ -27,6 +28,8 @@ SLOW_WRITE_MS = 500
 HEARTBEAT_ROUND_SECONDS = 20
 """The longest time between two writes of LXD or Incus with default settings. A round of heartbeats starts every 10 s,
 and ends with a write after a random delay."""
+STALLED_MS = 1000
+"""A connection that has awaited retransmissions for this long has had an outage, or heavy packet loss."""
 JOINING = 1
 """The `state` of a member of LXD or Incus that has not joined yet."""
 _MAX_EARLIER = 16
@@ -325,6 +328,8 @@ class Inspection(NamedTuple):
     """The members that LXD or Incus had marked offline, by address, and when the mark was gone."""
     last_denied_ns: tuple[tuple[str, int], ...] = ()
     """For each address, the latest `denied_ns` of the earlier probes."""
+    last_stalled: tuple[tuple[str, Place], ...] = ()
+    """For each address, the latest inspection whose `stalled_ms` exceeded that of the previous one by `STALLED_MS`."""
 
     def followed_by(self, facts: HostFacts, place: Place) -> Inspection:
         """Return the next inspection of the same host."""
@@ -350,8 +355,17 @@ class Inspection(NamedTuple):
             refusing=refused.difference(back),
             pause=pause,
             last_denied_ns=tuple((dict(self.last_denied_ns) | denied).items()),
+            last_stalled=tuple((dict(self.last_stalled) | dict.fromkeys(_stalled(self.facts, facts), place)).items()),
             back_online=tuple((dict(self.back_online) | dict.fromkeys(_back_online(earlier, facts), place)).items()),
         )
+
+
+def _stalled(before: HostFacts, after: HostFacts) -> list[str]:
+    """Return the members with which a connection has stalled between two inspections."""
+    if before.process is None or after.process is None:
+        return []
+    limits = {history.address: history.stalled_ms + STALLED_MS for history in before.process.histories}
+    return [found.address for found in after.process.histories if found.stalled_ms >= limits.get(found.address, inf)]
 
 
 def _back_online(earlier: Sequence[tuple[HostFacts, Place]], facts: HostFacts) -> list[str]:

@@ -1,13 +1,16 @@
 """Trouble that comes and goes rules out `healthy`, even if the check ends in a quiet moment. Server 1 leads."""
 
 import re
+from itertools import product
 
 import pytest
 
 from raft_dissect import analyze
 from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.cluster.facts import LinkFault
+from raft_dissect.commands.referral import awaits_outage
 from raft_dissect.diagnosis.blocked import blocked_links
+from raft_dissect.results.condition import conditions
 from raft_dissect.values import Place
 from raft_dissect.values.host import PeerHistory, SnapshotTimes
 from tests.support.build.absences import refused, without_server_2
@@ -260,6 +263,67 @@ def test_outages_that_a_busy_connection_survived_are_mentioned(tmp_path, age, st
     done = run("health", write_inspected(tmp_path, inspection, _traffic(seconds, (), ()).packets(), seconds))
     hint = "TCP from server node1 to server node2 has stalled for 6 s since it connected (2 episodes)"
     assert (done.code, hint in done.out, "stalled" in done.out) == (code, is_mentioned, is_mentioned)
+
+
+def _stalling(folder, at, roles, totals, seconds, age=60):
+    """Server 1 and server 2, connected for `age` seconds. `totals` has the stalls at each inspection."""
+    history = PeerHistory(address(3 - at), 1000 * age, 1000, 10)
+    processes = {
+        second: RUNNING._replace(histories=(history._replace(stalls=count, stalled_ms=4000 * count),))
+        for second, count in totals.items()
+    }
+    inspections = [inspected(host(at, roles, process=process), second) for second, process in processes.items()]
+    script = Script()
+    for time, follower in product(range(0, 1000 * seconds, 500), range(2, len(roles) + 1)):
+        script.at(time).append(1, follower, 2, (1, 1)).result(follower, 1, 2, 1)
+    items = sorted([*inspections, *script.packets()], key=lambda item: getattr(item, "place", item).time_ns)
+    (folder / "stalls.pcapng").write_bytes(b"".join(pcapng_file(items, 1)))
+    return str(folder / "stalls.pcapng")
+
+
+_TWO = "voter", "standby"
+
+
+@pytest.mark.parametrize(
+    ("at", "roles", "totals", "doubt"),
+    [
+        pytest.param(1, _TWO, {0: 0, 12: 1, 20: 1}, "with server node2 stalled moments ago", id="only voter"),
+        pytest.param(2, _TWO, {0: 0, 12: 1, 20: 1}, "with server node1 stalled moments ago", id="its stand-by"),
+        pytest.param(1, THREE, {0: 0, 12: 1, 20: 1}, "with server node2 stalled moments ago", id="three voters"),
+        pytest.param(1, _TWO, {0: 0, 4: 1, 20: 1}, "", id="one outage, 16 s ago"),
+        pytest.param(1, _TWO, {0: 3, 4: 4, 20: 4}, "with server node2 keep stalling", id="one every 15 s"),
+        pytest.param(1, _TWO, {0: 3, 4: 4, 40: 4}, "", id="two more would have followed"),
+        pytest.param(1, _TWO, {0: 4, 20: 4}, "", id="all before the check"),
+        pytest.param(1, (*_TWO, "voter", "voter"), {0: 0, 12: 1, 20: 1}, "", id="stand-by of three voters"),
+    ],
+)
+def test_a_stall_that_the_kernel_counts_during_a_check_is_a_doubt(tmp_path, at, roles, totals, doubt):
+    done = run("health", _stalling(tmp_path, at, roles, totals, max(totals)))
+    assert (done.code, doubt in done.out) == (12 if doubt else 0, True)
+
+
+@pytest.mark.parametrize(("stalls", "seconds", "continues"), [(4, 25, True), (4, 35, False), (2, 25, False)])
+def test_a_check_outlasts_two_intervals_of_a_series_of_earlier_outages(tmp_path, stalls, seconds, continues):
+    report = analyze(_stalling(tmp_path, 1, _TWO, {0: stalls, seconds: stalls}, seconds))
+    (found,) = conditions(report)
+    assert (found.state, awaits_outage(report, (found,))) == ("healthy", continues)
+
+
+@pytest.mark.parametrize("at", ["voter", "stand-by"])
+def test_two_members_are_not_healthy_during_one_of_a_series_of_outages(at):
+    """LXD. A firewall at the only voter keeps dropping packets for seconds, and the check ends while it does."""
+    done = run("health", str(TEST_DATA / f"services/pair-keeps-stalling.{at}.pcapng.xz"))
+    assert (done.code, "keep stalling" in done.out) == (12, True)
+
+
+def test_a_stall_during_the_check_is_described_even_on_an_old_connection(tmp_path):
+    done = run("health", _stalling(tmp_path, 1, THREE, {0: 0, 12: 1, 20: 1}, 20, age=86_400))
+    assert "TCP from server node1 to server node2 has stalled for 4 s" in done.out
+
+
+def test_a_short_check_of_the_only_voter_is_in_doubt_after_an_outage_of_its_stand_by(tmp_path):
+    done = run("health", _stalling(tmp_path, 1, _TWO, {0: 1, 5: 1}, 5))
+    assert (done.code, "the packet loss to server node2 may recur" in done.out) == (12, True)
 
 
 def test_connections_keep_ageing_after_the_only_inspection(tmp_path):

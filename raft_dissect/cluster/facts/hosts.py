@@ -149,6 +149,8 @@ class HostView(NamedTuple):
     """When the local process was seen to be paused, and then to run again."""
     back_online: tuple[tuple[ServerName, Place], ...] = ()
     """The members that LXD or Incus had marked offline, and when the mark was gone."""
+    last_stalled: tuple[tuple[ServerName, Place], ...] = ()
+    """The peers with which a connection has stalled during the check, and the last inspection that showed it."""
     slow_to_answer: tuple[ServerName, ...] = ()
     """The peers that have behaved like those of `unanswering` for a second, which is too short to be sure."""
     has_exited: bool = False

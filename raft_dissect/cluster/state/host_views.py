@@ -95,6 +95,7 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
         has_exited=any(event.kind == "exited" for event in later),
         young_seconds=young_seconds,
         last_denied_ns=tuple((names[at], time_ns) for at, time_ns in inspection.last_denied_ns if at in names),
+        last_stalled=tuple((names[address], last) for address, last in inspection.last_stalled if address in names),
         past_pause=inspection.pause,
         back_online=tuple((names[address], since) for address, since in inspection.back_online if address in names),
         missing_routes=MissingRoutes(peers, faulty.lacks_carrier, ended, lacked_address),

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 Period = tuple[int, int]
 """A start and an end, in nanoseconds."""
-_LEAST_EPISODES = 3
+LEAST_EPISODES = 3
 
 
 def recurring(periods: Iterable[Period], facts: ClusterFacts) -> list[Period]:
@@ -28,7 +28,7 @@ def recurring(periods: Iterable[Period], facts: ClusterFacts) -> list[Period]:
             episodes[-1] = episodes[-1][0], max(last, episodes[-1][1])
         else:
             episodes.append((first, last))
-    return episodes if len(episodes) >= _LEAST_EPISODES and may_recur(episodes, end_ns) else []
+    return episodes if len(episodes) >= LEAST_EPISODES and may_recur(episodes, end_ns) else []
 
 
 def may_recur(episodes: Sequence[Period], now_ns: int) -> bool:
