@@ -22,7 +22,9 @@ from raft_dissect.commands.each_options import add_each, wants_each
 from raft_dissect.commands.exits import HEALTH, complain, ignore_broken_pipe, usage
 from raft_dissect.commands.members import load_members
 from raft_dissect.commands.referral import (
+    awaits_election,
     awaits_outage,
+    awaits_spare,
     awaits_write,
     began_late,
     inspected_seconds,
@@ -66,6 +68,8 @@ _MAX_SECONDS = 12.0
 """Covers two dqlite election timeouts, and enough heartbeats to recognize their pattern in TLS traffic."""
 _DOUBT_SECONDS = 45.0
 """The maximum while writes look slow or fail. An idle LXD writes every 10 s, and four slow writes prove a fault."""
+_LONG_WAITS = awaits_election, awaits_outage, awaits_spare
+"""The expectations that prolong a watch as a doubt does, but leave the state as it is."""
 _PROBING_SECONDS = 11.5
 """With `--probe`, the watch ends this long after the start of the program, which must answer within 15 s."""
 _DRAIN_SECONDS = 1.0
@@ -100,7 +104,7 @@ class _StopRule(NamedTuple):
     most: float
     """The maximum capture duration in seconds. It takes precedence over `least`, the minimum."""
     in_doubt: float
-    """Replaces `most` while the state is in doubt, or a series of outages may continue."""
+    """Replaces `most` while the state is in doubt, or one of `_LONG_WAITS` applies."""
     states: tuple[HealthState, ...]
     """The health states that end the capture once `least` seconds have elapsed."""
 
@@ -346,7 +350,8 @@ def _watch(
             continue
         report = builder.report(dissection, tick_ns)
         found = _conditions(report, options)
-        is_prolonged = any(each.has_doubts for each in found) or (not options.local and awaits_outage(report, found))
+        is_awaiting = not options.local and any(awaits(report, found) for awaits in _LONG_WAITS)
+        is_prolonged = is_awaiting or any(condition.has_doubts for condition in found)
         is_late = passed >= (stop.in_doubt if is_prolonged else stop.most)
         is_conclusive = _is_conclusive(report, found, stop, options, detected)
         if is_late or (is_conclusive and not _is_pending(dissection, options, detected)):
@@ -368,7 +373,7 @@ def _is_conclusive(
 
     if options.seconds or options.wait or options.local or any(condition.has_doubts for condition in found):
         return worst(found) in stop.states
-    awaited = () if options.nagios else (awaits_write, may_recur, awaits_outage)
+    awaited = () if options.nagios else (awaits_write, may_recur, *_LONG_WAITS)
     if any(should_continue(report, found) for should_continue in (began_late, may_have_second_fault, *awaited)):
         return False
     return worst(found) in stop.states or sees_all_it_can(report, found, detected, needs_write=options.probe)

@@ -9,8 +9,11 @@ from raft_dissect.util.addresses import is_place, split
 from raft_dissect.util.references import Text, joined, template_of
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from raft_dissect.capture.detection import Sources
-    from raft_dissect.cluster.facts import ClusterFacts
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.report import Report
     from raft_dissect.results.condition import Condition
 
@@ -94,6 +97,36 @@ def awaits_outage(report: Report, conditions: tuple[Condition, ...]) -> bool:
 
     views = ((facts, view) for facts in report.all_clusters for view in facts.hosts)
     return all(found.state in ("healthy", "unknown") for found in conditions) and any(starmap(expects_stall, views))
+
+
+def awaits_election(report: Report, conditions: tuple[Condition, ...]) -> bool:
+    """Whether the leader's heartbeats have only just stopped, so that neither a cause nor a successor shows yet."""
+    return any(
+        facts.end.time_ns - leadership.last.time_ns < facts.timing.campaign_ns
+        for found, facts in zip(conditions, report.all_clusters, strict=False)
+        if found.state == "unknown" and found.leader is None and facts.hosts and facts.end
+        for leadership in facts.leaders
+    )
+
+
+def awaits_spare(report: Report, conditions: tuple[Condition, ...]) -> bool:
+    """Whether a leader has yet to check a member without a connection. Its attempt shows what has become of it."""
+    from raft_dissect.cluster.thresholds import RETRY_NS, ROLES_NS  # imported lazily: start-up time
+
+    return any(
+        name not in view.refusing and view.place.time_ns - view.first.time_ns < ROLES_NS + RETRY_NS
+        for found, facts in zip(conditions, report.all_clusters, strict=False)
+        for view in facts.hosts
+        for name in _unconnected(view, found)
+    )
+
+
+def _unconnected(view: HostView, condition: Condition) -> list[ServerName]:
+    """Return the members without a finding that have no connection with the inspected leader of a healthy cluster."""
+    if condition.state != "healthy" or view.server != condition.leader:
+        return []
+    named = {name for finding in condition.findings for name in finding.servers}
+    return [name for name in view.unconnected if name not in named]
 
 
 def may_have_second_fault(report: Report, conditions: tuple[Condition, ...]) -> bool:
@@ -203,7 +236,9 @@ def _is_blinded(facts: ClusterFacts, condition: Condition) -> bool:
 def with_probe_hint(report: Report, conditions: tuple[Condition, ...]) -> tuple[Condition, ...]:
     """Return the conditions, and suggest `--probe` where the members are known but their state is not."""
     return tuple(
-        _suggesting_probes(condition) if facts is not None and facts.hosts and len(facts.listed) > 1 else condition
+        _suggesting_probes(facts, condition)
+        if facts is not None and facts.hosts and len(facts.listed) > 1
+        else condition
         for condition, facts in zip_longest(conditions, report.all_clusters)
     )
 
@@ -217,7 +252,7 @@ def _is_unexplained(condition: Condition) -> bool:
     return bool(is_vague) or any(finding.kind == "member_offline" for finding in condition.findings)
 
 
-def _suggesting_probes(condition: Condition) -> Condition:
+def _suggesting_probes(facts: ClusterFacts, condition: Condition) -> Condition:
     """A failed voter is soon demoted to a spare, which gets no traffic. The cluster is then healthy without it."""
     from raft_dissect.diagnosis.words import servers  # imported lazily: start-up time
 
@@ -228,4 +263,16 @@ def _suggesting_probes(condition: Condition) -> Condition:
     unchecked = [row.server for row in condition.table if row.state == "unknown"]
     if condition.state != "healthy" or not unchecked:
         return condition
-    return condition._replace(remarks=(*condition.remarks, f"add --probe to check {servers(unchecked)}"))
+    lacking = (remark for view in facts.hosts for remark in _about_unconnected(view, condition))
+    return condition._replace(remarks=(*condition.remarks, *lacking, f"add --probe to check {servers(unchecked)}"))
+
+
+def _about_unconnected(view: HostView, condition: Condition) -> Iterator[str]:
+    """Describe the members without a connection. One refusal is too little for a finding, but the next is 30 s away."""
+    from raft_dissect.diagnosis.words import servers  # imported lazily: start-up time
+
+    names = _unconnected(view, condition)
+    if refusing := [name for name in names if name in view.refusing]:
+        yield f"{servers(refusing)} refused the leader's connection: run `sudo raft-dissect health` there"
+    if others := [name for name in names if name not in refusing]:
+        yield f"the leader has no connection with {servers(others)}"

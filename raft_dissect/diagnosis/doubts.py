@@ -203,7 +203,17 @@ def _possible_member(facts: ClusterFacts, members: Quorum) -> Step | None:
 
 
 def _of_leader(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | None:
-    return _more_followers(facts, view) or _poor_paths(facts, view, members) or unproven_paths(facts, view)
+    paths = _poor_paths(facts, view, members) or unproven_paths(facts, view)
+    return _more_followers(facts, view) or paths or _alone(facts, view)
+
+
+def _alone(facts: ClusterFacts, view: HostView) -> Step | None:
+    """Return the doubt about an only voter without any contact. It also leads if it is the one that is cut off."""
+    process, silent = view.facts.process, {*view.unconnected} - {*view.refusing} - facts.still_missing
+    if process is None or process.is_contacted or not 0 < len(silent) == len(view.facts.members) - 1:
+        return None
+    others = servers(view.unconnected)
+    return Step(f"it has no connection with {others}", f"check its link and firewall, and run `health` on {others}")
 
 
 def _more_followers(facts: ClusterFacts, view: HostView) -> Step | None:

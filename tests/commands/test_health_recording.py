@@ -15,7 +15,8 @@ from tests.support.paths import SITUATIONS
 def test_packets_that_are_still_buffered_count_if_they_are_saved(monkeypatch, write, state):
     """The rest of the file stands for the buffer. A server stops in it, after the cluster was found healthy."""
     monkeypatch.setattr(health, "_DRAIN_SECONDS", inf)
-    options = SimpleNamespace(write=write, port=None, servers=3, local=False, probe=False, seconds=None, wait=None)
+    flags = dict.fromkeys(("local", "probe", "nagios"), False)
+    options = SimpleNamespace(write=write, port=None, servers=3, seconds=None, wait=None, **flags)
     stop, capture = health._StopRule(0, inf, inf, ("healthy",)), SimpleNamespace(stop=lambda: None)
     report = health._watch(Dissection(SITUATIONS / "handover.pcap"), capture, stop, options, None)
     assert conditions(report)[0].state == state

@@ -8,7 +8,7 @@ import pytest
 from raft_dissect import analyze
 from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.cluster.facts import LinkFault
-from raft_dissect.commands.referral import awaits_outage
+from raft_dissect.commands.referral import awaits_election, awaits_outage
 from raft_dissect.diagnosis.blocked import blocked_links
 from raft_dissect.results.condition import conditions
 from raft_dissect.values import Place
@@ -16,7 +16,7 @@ from raft_dissect.values.host import PeerHistory, SnapshotTimes
 from tests.support.build.absences import refused, without_server_2
 from tests.support.build.client_scripts import A, timed
 from tests.support.build.heartbeats import beat
-from tests.support.build.hosts import LEADING, RUNNING, SECOND, THREE, host, inspected, write_inspected
+from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, SECOND, THREE, host, inspected, write_inspected
 from tests.support.build.packets import START, Address
 from tests.support.build.scripts import PORT, Script, address
 from tests.support.build.tcp_fields import sent_at
@@ -324,6 +324,12 @@ def test_a_stall_during_the_check_is_described_even_on_an_old_connection(tmp_pat
 def test_a_short_check_of_the_only_voter_is_in_doubt_after_an_outage_of_its_stand_by(tmp_path):
     done = run("health", _stalling(tmp_path, 1, _TWO, {0: 1, 5: 1}, 5))
     assert (done.code, "the packet loss to server node2 may recur" in done.out) == (12, True)
+
+
+@pytest.mark.parametrize(("seconds", "continues"), [(10, False), (14, True), (20, False)])
+def test_a_check_does_not_end_within_two_election_timeouts_of_the_last_heartbeat(tmp_path, seconds, continues):
+    report = analyze(write_inspected(tmp_path, host(2), FOLLOWING, seconds))
+    assert awaits_election(report, conditions(report)) == continues
 
 
 def test_connections_keep_ageing_after_the_only_inspection(tmp_path):

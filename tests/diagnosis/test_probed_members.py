@@ -215,7 +215,7 @@ def test_a_healthy_line_names_the_spare_that_only_a_probe_would_check(capture):
     report = api.analyze(capture(host(1, (*THREE, "spare")), LEADING))
     (found,) = with_probe_hint(report, conditions(report))
     assert (found.state, found.next_step) == ("healthy", None)
-    assert re.fullmatch("add --probe to check server .10.0.0.4.", found.remarks[0])
+    assert re.fullmatch("add --probe to check server .10.0.0.4.", found.remarks[-1])
 
 
 @pytest.mark.parametrize(("name", "is_suggested"), [("small-mtu-lagging", True), ("second-interface", False)])

@@ -151,6 +151,10 @@ class HostView(NamedTuple):
     """The members that LXD or Incus had marked offline, and when the mark was gone."""
     last_stalled: tuple[tuple[ServerName, Place], ...] = ()
     """The peers with which a connection has stalled during the check, and the last inspection that showed it."""
+    unconnected: tuple[ServerName, ...] = ()
+    """The peers that have had no connection with the local server during a check without probes."""
+    refusing: tuple[ServerName, ...] = ()
+    """Those of `unconnected` whose hosts have refused one."""
     slow_to_answer: tuple[ServerName, ...] = ()
     """The peers that have behaved like those of `unanswering` for a second, which is too short to be sure."""
     has_exited: bool = False

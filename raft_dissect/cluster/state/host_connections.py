@@ -36,10 +36,13 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     view = with_filtering(view._replace(attempts=attempts), facts, evidence, observations)
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
     waits = {name: wait_ns for name, wait_ns in _client_waits(evidence, inspected) if name != view.server}
+    unconnected = _unconnected(view, facts, evidence)
     return view._replace(
         transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name, wait_ns in waits.items() if wait_ns >= _SHORT_NS),
         slow_to_answer=tuple(name for name, wait_ns in waits.items() if wait_ns < _SHORT_NS),
+        unconnected=unconnected,
+        refusing=tuple(name for name in unconnected if evidence.at_port(name, "refused").first_from(0)),
         awaited=tuple(_awaited(facts, evidence)),
         statement_waits=_statement_waits(view, facts, evidence, observations),
         seemingly_failing_ns=tuple(
@@ -50,6 +53,22 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
         ),
         unacknowledging=tuple(dict.fromkeys(name for at, name in _peers(view, facts.listed).items() if at in stuck)),
     )
+
+
+def _unconnected(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:
+    """Return the peers without any connection; none if a caller may be one of them, behind NAT."""
+    own, peers, processes = view.facts.own, _peers(view, facts.listed), view.recent_processes
+    if own is None or not processes or view.facts.probes is not None:
+        return ()
+    here = {*map(canonical, own.hosts)}
+    callers = {split(caller)[0] for process in processes for caller in process.callers}
+    if not all(host in peers or host in here or is_loopback(host) for host in callers):
+        return ()
+    addresses = {address for process in processes for address in process.peers}
+    connected = {name for name, member in facts.listed if member.address in addresses or facts.last_seen(name)}
+    connected |= {name for *ends, route in evidence.contacts if route.timelines("accepted") for name in ends}
+    remote = {name for host, name in peers.items() if host not in here and not is_loopback(host)}
+    return tuple(name for name, _ in facts.listed if name in remote - connected)
 
 
 def _statement_waits(

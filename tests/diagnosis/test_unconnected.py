@@ -1,0 +1,50 @@
+"""A spare gets no Raft traffic, so only its connections show a leader that it is there. Server 1 leads."""
+
+import pytest
+
+from raft_dissect import analyze
+from raft_dissect.commands.referral import awaits_spare, with_probe_hint
+from raft_dissect.results.condition import conditions
+from tests.support.build.heartbeats import beat
+from tests.support.build.hosts import RUNNING, THREE, host, write_inspected
+from tests.support.build.scripts import Script, address
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+_VOTERS = address(2), address(3)
+
+
+def _check(path):
+    """Whether the live check would continue, its state and its remarks."""
+    report = analyze(path)
+    found = conditions(report)
+    (hinted,) = with_probe_hint(report, found)
+    return awaits_spare(report, found), hinted.state, "; ".join(hinted.remarks)
+
+
+@pytest.mark.parametrize(
+    ("fields", "seconds", "continues", "is_mentioned"),
+    [
+        pytest.param({"peers": _VOTERS}, 10, True, True, id="unconnected"),
+        pytest.param({"peers": _VOTERS}, 40, False, True, id="go-dqlite would have tried it"),
+        pytest.param({"peers": (*_VOTERS, address(4))}, 10, False, False, id="connected"),
+        pytest.param({"peers": _VOTERS, "callers": ("192.0.2.1:40000",)}, 10, False, False, id="perhaps behind NAT"),
+    ],
+)
+def test_a_leader_is_watched_until_it_tries_a_spare(tmp_path, fields, seconds, continues, is_mentioned):
+    facts = host(1, (*THREE, "spare"), process=RUNNING._replace(**fields))
+    path = write_inspected(tmp_path, facts, beat(Script(), 0, 1000 * seconds, 2, 3).packets(), seconds)
+    is_awaiting, state, remarks = _check(path)
+    assert (is_awaiting, state, "the leader has no connection with" in remarks) == (continues, "healthy", is_mentioned)
+
+
+def test_one_refusal_by_a_spare_is_reported_and_ends_the_watch():
+    """go-dqlite with two members. The spare was killed."""
+    is_awaiting, state, remarks = _check(TEST_DATA / "services/spare-refuses-once.pcapng.xz")
+    assert (is_awaiting, state, "refused the leader's connection" in remarks) == (False, "healthy", True)
+
+
+def test_an_only_voter_without_any_connection_is_not_healthy():
+    """go-dqlite with two members. The voter has been in the wrong VLAN for 40 s, and all writes at the spare fail."""
+    done = run("health", str(TEST_DATA / "services/only-voter-cut-off.pcapng.xz"))
+    assert (done.code, "it has no connection with server 10.77.0.2; check its link" in done.out) == (12, True)
