@@ -22,16 +22,8 @@ from raft_dissect.commands.each_options import add_each, wants_each
 from raft_dissect.commands.exits import HEALTH, complain, ignore_broken_pipe, usage
 from raft_dissect.commands.members import load_members
 from raft_dissect.commands.referral import (
-    awaits_election,
-    awaits_outage,
-    awaits_spare,
-    awaits_write,
-    began_late,
     inspected_seconds,
-    may_have_second_fault,
-    may_recur,
     referred_to_leader,
-    sees_all_it_can,
     with_probe_hint,
     with_voter_hint,
     with_wait_hint,
@@ -68,8 +60,6 @@ _MAX_SECONDS = 12.0
 """Covers two dqlite election timeouts, and enough heartbeats to recognize their pattern in TLS traffic."""
 _DOUBT_SECONDS = 45.0
 """The maximum while writes look slow or fail. An idle LXD writes every 10 s, and four slow writes prove a fault."""
-_LONG_WAITS = awaits_election, awaits_outage, awaits_spare
-"""The expectations that prolong a watch as a doubt does, but leave the state as it is."""
 _PROBING_SECONDS = 11.5
 """With `--probe`, the watch ends this long after the start of the program, which must answer within 15 s."""
 _DRAIN_SECONDS = 1.0
@@ -85,6 +75,7 @@ _HISTORY_NS = 600_000_000_000
 """How much history `--wait` retains."""
 _IMPORTED_LATER = (
     "raft_dissect.capture.writer",
+    "raft_dissect.commands.expectations",
     "raft_dissect.commands.run",
     "raft_dissect.live.recording",
     "raft_dissect.results.local",
@@ -104,7 +95,7 @@ class _StopRule(NamedTuple):
     most: float
     """The maximum capture duration in seconds. It takes precedence over `least`, the minimum."""
     in_doubt: float
-    """Replaces `most` while the state is in doubt, or one of `_LONG_WAITS` applies."""
+    """Replaces `most` while the state is in doubt, or `needs_long_watch` applies."""
     states: tuple[HealthState, ...]
     """The health states that end the capture once `least` seconds have elapsed."""
 
@@ -336,6 +327,7 @@ def _watch(
     dissection: Dissection, capture: Capturing, stop: _StopRule, options: argparse.Namespace, detected: Sources | None
 ) -> Report:
     """Capture until the state is conclusive or the time is up, and return the report."""
+    from raft_dissect.commands.expectations import needs_long_watch
     from raft_dissect.results.builder import ReportBuilder
 
     builder = ReportBuilder()
@@ -350,7 +342,7 @@ def _watch(
             continue
         report = builder.report(dissection, tick_ns)
         found = _conditions(report, options)
-        is_awaiting = not options.local and any(awaits(report, found) for awaits in _LONG_WAITS)
+        is_awaiting = not options.local and needs_long_watch(report, found)
         is_prolonged = is_awaiting or any(condition.has_doubts for condition in found)
         is_late = passed >= (stop.in_doubt if is_prolonged else stop.most)
         is_conclusive = _is_conclusive(report, found, stop, options, detected)
@@ -369,12 +361,12 @@ def _is_conclusive(
     report: Report, found: tuple[Condition, ...], stop: _StopRule, options: argparse.Namespace, detected: Sources | None
 ) -> bool:
     """Whether a longer watch would add nothing to the conditions."""
+    from raft_dissect.commands.expectations import needs_more_time, sees_all_it_can
     from raft_dissect.report.health import worst
 
     if options.seconds or options.wait or options.local or any(condition.has_doubts for condition in found):
         return worst(found) in stop.states
-    awaited = () if options.nagios else (awaits_write, may_recur, *_LONG_WAITS)
-    if any(should_continue(report, found) for should_continue in (began_late, may_have_second_fault, *awaited)):
+    if needs_more_time(report, found, is_hurried=options.nagios):
         return False
     return worst(found) in stop.states or sees_all_it_can(report, found, detected, needs_write=options.probe)
 

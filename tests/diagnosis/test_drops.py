@@ -4,7 +4,7 @@ import pytest
 
 from raft_dissect.api import analyze
 from raft_dissect.capture.encoding import pcapng_file
-from raft_dissect.commands.referral import may_recur
+from raft_dissect.commands.expectations import may_recur
 from raft_dissect.results.condition import conditions
 from raft_dissect.values.host import KernelCounters
 from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, host, inspected, write_inspected

@@ -8,7 +8,7 @@ import pytest
 from raft_dissect import analyze
 from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.cluster.facts import LinkFault
-from raft_dissect.commands.referral import awaits_election, awaits_outage
+from raft_dissect.commands.expectations import awaits_election, awaits_outage
 from raft_dissect.diagnosis.blocked import blocked_links
 from raft_dissect.results.condition import conditions
 from raft_dissect.values import Place

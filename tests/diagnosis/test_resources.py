@@ -3,7 +3,7 @@
 import pytest
 
 from raft_dissect import analyze
-from raft_dissect.commands.referral import awaits_write, began_late, sees_all_it_can
+from raft_dissect.commands.expectations import awaits_write, began_late, sees_all_it_can
 from raft_dissect.results.condition import conditions
 from raft_dissect.values.host import Load
 from tests.support.build.heartbeats import beat

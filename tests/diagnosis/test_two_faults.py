@@ -3,7 +3,7 @@
 import pytest
 
 from raft_dissect.api import analyze
-from raft_dissect.commands.referral import may_have_second_fault
+from raft_dissect.commands.expectations import may_have_second_fault
 from raft_dissect.results.condition import conditions
 from tests.support.build import rewriting
 from tests.support.drive.command import run

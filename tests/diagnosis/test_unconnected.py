@@ -3,7 +3,8 @@
 import pytest
 
 from raft_dissect import analyze
-from raft_dissect.commands.referral import awaits_spare, with_probe_hint
+from raft_dissect.commands.expectations import awaits_spare
+from raft_dissect.commands.referral import with_probe_hint
 from raft_dissect.results.condition import conditions
 from tests.support.build.heartbeats import beat
 from tests.support.build.hosts import RUNNING, THREE, host, write_inspected
