@@ -342,7 +342,7 @@ def _watch(
             continue
         report = builder.report(dissection, tick_ns)
         found = _conditions(report, options)
-        is_awaiting = not options.local and needs_long_watch(report, found)
+        is_awaiting = not (options.local or options.probe) and needs_long_watch(report, found)
         is_prolonged = is_awaiting or any(condition.has_doubts for condition in found)
         is_late = passed >= (stop.in_doubt if is_prolonged else stop.most)
         is_conclusive = _is_conclusive(report, found, stop, options, detected)
