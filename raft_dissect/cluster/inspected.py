@@ -9,9 +9,7 @@ from raft_dissect.cluster.leadership.timeouts import C_RAFT
 from raft_dissect.cluster.network.evidence import Evidence, topology
 from raft_dissect.cluster.servers.directory import Directory, hosts_of
 from raft_dissect.cluster.state.conclusions import concluded
-from raft_dissect.cluster.state.host_doubts import with_host_doubts
 from raft_dissect.cluster.state.rosters import listed_servers
-from raft_dissect.cluster.state.writes import with_writes
 from raft_dissect.cluster.timing import timing
 from raft_dissect.util.addresses import canonical, port_number
 from raft_dissect.util.units import SECOND_NS
@@ -103,7 +101,4 @@ class ListedAnalysis:
         evidence = self.evidence(end_ns)
         period = min(found.first for found in self.inspected.inspections), evidence.end
         facts = ClusterFacts((), (), (), leader_unknown=(LeaderUnknown(*period, "one_place"),), end=evidence.end)
-        facts = concluded(facts, evidence, [Leaderless(*period, begins=True)], self.inspected)
-        if facts.current_leader is None:
-            return facts
-        return with_host_doubts(with_writes(facts, evidence, ()), evidence)  # a sole voter still has clients
+        return concluded(facts, evidence, [Leaderless(*period, begins=True)], self.inspected)

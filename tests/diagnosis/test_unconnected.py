@@ -10,6 +10,7 @@ from tests.support.build.heartbeats import beat
 from tests.support.build.hosts import RUNNING, THREE, host, write_inspected
 from tests.support.build.scripts import Script, address
 from tests.support.drive.command import run
+from tests.support.drive.health import health
 from tests.support.paths import TEST_DATA
 
 _VOTERS = address(2), address(3)
@@ -49,3 +50,9 @@ def test_an_only_voter_without_any_connection_is_not_healthy():
     """go-dqlite with two members. The voter has been in the wrong VLAN for 40 s, and all writes at the spare fail."""
     done = run("health", str(TEST_DATA / "services/only-voter-cut-off.pcapng.xz"))
     assert (done.code, "it has no connection with server 10.77.0.2; check its link" in done.out) == (12, True)
+
+
+def test_the_writes_of_an_only_voter_are_judged_while_it_fails_to_reach_its_spare():
+    """go-dqlite with two members. The spare rejects connections, and the logs show that all writes succeed."""
+    record = health(str(TEST_DATA / "services/only-voter.spare-firewalled.pcapng.xz"))
+    assert (record["writes_succeed"], "no write was seen" in record["remarks"]) == (True, False)

@@ -18,6 +18,7 @@ from raft_dissect.cluster.state.newcomers import newcomers
 from raft_dissect.cluster.state.observer import capture_point, is_one_way, observable_attempts
 from raft_dissect.cluster.state.rosters import with_inspected_roster, with_rosters
 from raft_dissect.cluster.state.strangers import without_strangers
+from raft_dissect.cluster.state.writes import with_client_writes
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -64,7 +65,10 @@ def concluded(
     current = current._replace(silences=silences, link_faults=link_faults(current, failed, evidence))
     missing = absences(current, failed, evidence, recent_ns)
     facts = facts._replace(silences=silences, link_faults=current.link_faults, absences=missing)
+    leadership = facts.current_leader
     facts = settled(facts._replace(backlogs=backlogs(facts, evidence)), gaps, evidence)
+    if facts.current_leader != leadership:  # the host has shown an only voter to lead
+        facts = with_client_writes(facts, evidence)
     return with_host_doubts(facts, evidence) if facts.hosts else facts
 
 

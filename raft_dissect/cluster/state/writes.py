@@ -40,10 +40,21 @@ _REPEATED = 4
 
 def with_writes(facts: ClusterFacts, evidence: Evidence, progresses: Sequence[Progress]) -> ClusterFacts:
     """Return the facts with the last commit and write, their latencies and stalls, and `write_doubt`."""
-    end_ns = evidence.end.time_ns
     commit_ns = max((progress.log.first_sent_ns(progress.log.commit_index) for progress in progresses), default=0)
-    commit = Place(min(commit_ns, end_ns), 0) if commit_ns else None
-    write = max(filter(None, (commit, evidence.writes.last_until(end_ns))), default=None)
+    commit = Place(min(commit_ns, evidence.end.time_ns), 0) if commit_ns else None
+    stores: list[SlowStores] = []
+    for progress in progresses:
+        if progress.slow is not None:
+            pair = progress.leader.resolved.name, progress.follower.resolved.name
+            stores += _slow_stores(*pair, progress.slow.runs, _round_trip(*pair, facts, evidence))
+    facts = facts._replace(last_commit=commit, slow_stores=tuple(stores))
+    facts = facts._replace(commit_stalls=_commit_stalls(facts, evidence, progresses))
+    return with_client_writes(facts, evidence, progresses)
+
+
+def with_client_writes(facts: ClusterFacts, evidence: Evidence, progresses: Sequence[Progress] = ()) -> ClusterFacts:
+    """The part of `with_writes` that also applies to an only voter, which has clients but no followers."""
+    write = max(filter(None, (facts.last_commit, evidence.writes.last_until(evidence.end.time_ns))), default=None)
     runs = (run for _, server in evidence.clients for run in server.failing.values() if run.span_ns >= LONG_NS)
     if write is not None and any(run.latest.place.time_ns - write.time_ns >= LONG_NS for run in runs):
         write = None
@@ -51,13 +62,7 @@ def with_writes(facts: ClusterFacts, evidence: Evidence, progresses: Sequence[Pr
     for name, server in evidence.clients:
         samples.setdefault(name, []).extend(server.latencies)
     latencies = tuple((name, median(found) / 1e9) for name, found in samples.items() if len(found) >= _MIN_SAMPLES)
-    stores: list[SlowStores] = []
-    for progress in progresses:
-        if progress.slow is not None:
-            pair = progress.leader.resolved.name, progress.follower.resolved.name
-            stores += _slow_stores(*pair, progress.slow.runs, _round_trip(*pair, facts, evidence))
-    facts = facts._replace(last_commit=commit, last_write=write, client_latencies=latencies, slow_stores=tuple(stores))
-    facts = facts._replace(commit_stalls=_commit_stalls(facts, evidence, progresses))
+    facts = facts._replace(last_write=write, client_latencies=latencies)
     doubts = chain(_doubts(facts, evidence), _lags(facts, evidence, progresses), _recent_drops(evidence))
     return facts._replace(write_doubt=next(doubts, None))
 
