@@ -153,7 +153,8 @@ def _suggesting_probes(facts: ClusterFacts, condition: Condition) -> Condition:
     if condition.state != "healthy" or not unchecked:
         return condition
     lacking = (remark for view in facts.hosts for remark in _about_unconnected(view, condition))
-    return condition._replace(remarks=(*condition.remarks, *lacking, f"add --probe to check {servers(unchecked)}"))
+    hints = *lacking, f"add --probe to check {servers(unchecked)}"
+    return condition._replace(remarks=(*condition.remarks, *map(Text, hints)))
 
 
 def _about_unconnected(view: HostView, condition: Condition) -> Iterator[str]:

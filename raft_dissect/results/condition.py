@@ -119,7 +119,6 @@ def condition(
     behind = {backlog.follower for backlog in facts.backlogs} | {r.server for r in found.table if r.state == "lagging"}
     behind -= {finding.servers[0] for finding in lasting if is_stuck(finding)}  # the remarks name these
     return rendered(found)._replace(
-        remarks=tuple(dict.fromkeys(found.remarks)),
         absences=tuple(absence for absence in absences.values() if absence.server != found.leader),
         findings=lasting,
         writes_succeed=_writes_succeed(facts, lasting, has_quorum=has_quorum),
@@ -152,6 +151,7 @@ def rendered(found: Condition) -> Condition:
         reason=found.reason and Text(found.reason),
         next_step=found.next_step and Text(found.next_step),
         faults=tuple(map(Text, found.faults)),
+        remarks=tuple(dict.fromkeys(map(Text, found.remarks))),
         statement=Text(found.statement),
     )
 

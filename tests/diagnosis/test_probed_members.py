@@ -211,11 +211,16 @@ def test_a_voter_that_exited_just_before_its_probe_is_not_called_running(capture
     assert "is running" not in done.out
 
 
+def test_remarks_in_json_name_servers_in_plain_text(capture):
+    record = health(capture(host(1, process=RUNNING._replace(started_ns=START - 50 * SECOND)), LEADING))
+    assert "the process of server 1 started only 60 s ago" in record["remarks"]
+
+
 def test_a_healthy_line_names_the_spare_that_only_a_probe_would_check(capture):
     report = api.analyze(capture(host(1, (*THREE, "spare")), LEADING))
     (found,) = with_probe_hint(report, conditions(report))
     assert (found.state, found.next_step) == ("healthy", None)
-    assert re.fullmatch("add --probe to check server .10.0.0.4.", found.remarks[-1])
+    assert found.remarks[-1] == "add --probe to check server 10.0.0.4"
 
 
 @pytest.mark.parametrize(("name", "is_suggested"), [("small-mtu-lagging", True), ("second-interface", False)])
