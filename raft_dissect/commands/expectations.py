@@ -82,12 +82,12 @@ def awaits_election(report: Report, conditions: tuple[Condition, ...]) -> bool:
 
 
 def awaits_spare(report: Report, conditions: tuple[Condition, ...]) -> bool:
-    """Whether a leader has yet to check a member without a connection. Its attempt shows what has become of it."""
+    """Whether a member without a connection may yet connect to the leader, or fail the leader's periodic check."""
     return any(
-        name not in view.refusing and view.place.time_ns - view.first.time_ns < ROLES_NS + RETRY_NS
+        outcome != "refused" and view.place.time_ns - view.first.time_ns < ROLES_NS + RETRY_NS
         for found, facts in zip(conditions, report.all_clusters, strict=False)
         for view in facts.hosts
-        for name in unconnected_members(view, found)
+        for outcome in unconnected_members(view, found).values()
     )
 
 

@@ -13,11 +13,16 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.detection import Sources
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
-    from raft_dissect.cluster.facts.hosts import HostView
+    from raft_dissect.cluster.facts.hosts import DialOutcome, HostView
     from raft_dissect.report import Report
     from raft_dissect.results.condition import Condition
 
 _WAIT = "add --wait 60 to watch for longer"
+_UNCONNECTED: dict[DialOutcome, str] = {
+    "refused": "{} refused the leader's connection: run `sudo raft-dissect health` there",
+    "accepted": "the leader reaches {}, but has seen no connection from there: check the log and the outbound firewall",
+    None: "the leader has no connection with {}",
+}
 
 
 def leader_to_ask(report: Report, conditions: tuple[Condition, ...], local: Sources) -> str | None:
@@ -53,12 +58,12 @@ def awaits_promotions(condition: Condition) -> bool:
     return condition.members is not None and condition.members.awaits_promotions
 
 
-def unconnected_members(view: HostView, condition: Condition) -> list[ServerName]:
+def unconnected_members(view: HostView, condition: Condition) -> dict[ServerName, DialOutcome]:
     """Return the members without a finding that have no connection with the inspected leader of a healthy cluster."""
     if condition.state != "healthy" or view.server != condition.leader:
-        return []
+        return {}
     named = {name for finding in condition.findings for name in finding.servers}
-    return [name for name in view.unconnected if name not in named]
+    return {name: outcome for name, outcome in view.unconnected if name not in named}
 
 
 def with_write_hint(report: Report, conditions: tuple[Condition, ...]) -> tuple[Condition, ...]:
@@ -161,8 +166,7 @@ def _about_unconnected(view: HostView, condition: Condition) -> Iterator[str]:
     """Describe the members without a connection. One refusal is too little for a finding, but the next is 30 s away."""
     from raft_dissect.diagnosis.words import servers  # imported lazily: start-up time
 
-    names = unconnected_members(view, condition)
-    if refusing := [name for name in names if name in view.refusing]:
-        yield f"{servers(refusing)} refused the leader's connection: run `sudo raft-dissect health` there"
-    if others := [name for name in names if name not in refusing]:
-        yield f"the leader has no connection with {servers(others)}"
+    members = unconnected_members(view, condition)
+    for outcome, template in _UNCONNECTED.items():
+        if names := [name for name in members if members[name] == outcome]:
+            yield template.format(servers(names))

@@ -209,10 +209,11 @@ def _of_leader(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | N
 
 def _alone(facts: ClusterFacts, view: HostView) -> Step | None:
     """Return the doubt about an only voter without any contact. It also leads if it is the one that is cut off."""
-    process, silent = view.facts.process, {*view.unconnected} - {*view.refusing} - facts.still_missing
+    process = view.facts.process
+    silent = [name for name, outcome in view.unconnected if outcome is None and name not in facts.still_missing]
     if process is None or process.is_contacted or not 0 < len(silent) == len(view.facts.members) - 1:
         return None
-    others = servers(view.unconnected)
+    others = servers(silent)
     return Step(f"it has no connection with {others}", f"check its link and firewall, and run `health` on {others}")
 
 

@@ -46,6 +46,12 @@ def test_one_refusal_by_a_spare_is_reported_and_ends_the_watch():
     assert (is_awaiting, state, "refused the leader's connection" in remarks) == (False, "healthy", True)
 
 
+def test_a_spare_that_accepts_the_leaders_connection_but_opens_none_is_mentioned():
+    """go-dqlite with two members. The spare's firewall drops its outbound connections, so all its writes fail."""
+    is_awaiting, _, remarks = _check(TEST_DATA / "services/spare-never-connects.pcapng.xz")
+    assert (is_awaiting, "reaches server 10.77.0.2, but has seen no connection from there" in remarks) == (True, True)
+
+
 def test_an_only_voter_without_any_connection_is_not_healthy():
     """go-dqlite with two members. The voter has been in the wrong VLAN for 40 s, and all writes at the spare fail."""
     done = run("health", str(TEST_DATA / "services/only-voter-cut-off.pcapng.xz"))

@@ -1,7 +1,7 @@
 """Facts that come from member lists, from the members' hosts and from probes, tied to the servers of a cluster."""
 
 from collections import Counter
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from raft_dissect.cluster.facts.network import Unreached
 from raft_dissect.cluster.facts.servers import ServerName
@@ -99,6 +99,10 @@ class MissingRoutes(NamedTuple):
     """Whether the cause was that the host lacked its server's address, which is back."""
 
 
+DialOutcome = Literal["accepted", "refused"] | None
+"""How a peer has answered this host's connection attempts; None if there was no attempt, or no answer."""
+
+
 class HostView(NamedTuple):
     """A recent inspection of one host."""
 
@@ -151,10 +155,8 @@ class HostView(NamedTuple):
     """The members that LXD or Incus had marked offline, and when the mark was gone."""
     last_stalled: tuple[tuple[ServerName, Place], ...] = ()
     """The peers with which a connection has stalled during the check, and the last inspection that showed it."""
-    unconnected: tuple[ServerName, ...] = ()
-    """The peers that have had no connection with the local server during a check without probes."""
-    refusing: tuple[ServerName, ...] = ()
-    """Those of `unconnected` whose hosts have refused one."""
+    unconnected: tuple[tuple[ServerName, DialOutcome], ...] = ()
+    """The peers that have kept no connection with the local server, and opened none, in a check without probes."""
     slow_to_answer: tuple[ServerName, ...] = ()
     """The peers that have behaved like those of `unanswering` for a second, which is too short to be sure."""
     has_exited: bool = False

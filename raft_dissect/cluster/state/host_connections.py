@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
-    from raft_dissect.cluster.facts.hosts import ListedServer
+    from raft_dissect.cluster.facts.hosts import DialOutcome, ListedServer
     from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import Observations
@@ -36,13 +36,11 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     view = with_filtering(view._replace(attempts=attempts), facts, evidence, observations)
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
     waits = {name: wait_ns for name, wait_ns in _client_waits(evidence, inspected) if name != view.server}
-    unconnected = _unconnected(view, facts, evidence)
     return view._replace(
         transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name, wait_ns in waits.items() if wait_ns >= _SHORT_NS),
         slow_to_answer=tuple(name for name, wait_ns in waits.items() if wait_ns < _SHORT_NS),
-        unconnected=unconnected,
-        refusing=tuple(name for name in unconnected if evidence.at_port(name, "refused").first_from(0)),
+        unconnected=tuple((name, _dial_outcome(name, evidence)) for name in _unconnected(view, facts, evidence)),
         awaited=tuple(_awaited(facts, evidence)),
         statement_waits=_statement_waits(view, facts, evidence, observations),
         seemingly_failing_ns=tuple(
@@ -56,7 +54,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
 
 
 def _unconnected(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:
-    """Return the peers without any connection; none if a caller may be one of them, behind NAT."""
+    """Return the peers that do not connect; none if a caller may be one of them, behind NAT."""
     own, peers, processes = view.facts.own, _peers(view, facts.listed), view.recent_processes
     if own is None or not processes or view.facts.probes is not None:
         return ()
@@ -66,9 +64,15 @@ def _unconnected(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tup
         return ()
     addresses = {address for process in processes for address in process.peers}
     connected = {name for name, member in facts.listed if member.address in addresses or facts.last_seen(name)}
-    connected |= {name for *ends, route in evidence.contacts if route.timelines("accepted") for name in ends}
+    connected |= {client for client, _, route in evidence.contacts if route.timelines("accepted")}
     remote = {name for host, name in peers.items() if host not in here and not is_loopback(host)}
     return tuple(name for name, _ in facts.listed if name in remote - connected)
+
+
+def _dial_outcome(name: ServerName, evidence: Evidence) -> DialOutcome:
+    if evidence.at_port(name, "accepted").first_from(0):
+        return "accepted"
+    return "refused" if evidence.at_port(name, "refused").first_from(0) else None
 
 
 def _statement_waits(
