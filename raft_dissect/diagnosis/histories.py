@@ -37,7 +37,8 @@ def past_trouble(facts: ClusterFacts, view: HostView, named: Collection[ServerNa
         yield from _reconnections(view, view.facts.process.started_ns, older)
     explained = {*named, *view.unacknowledging, *dict(view.slow_peers)}  # a late ACK causes a retransmission too
     unexplained = {peer: found for peer, found in histories.items() if peer not in explained}
-    dated = dict(view.last_stalled)
+    # A new connection starts from 0.
+    dated = {peer for peer, _ in view.last_stalled if peer in histories and histories[peer].stalled_ms >= STALLED_MS}
     stalled = {peer: found for peer, found in unexplained.items() if peer in dated or _has_past_stalls(found)}
     yield from _past_stalls(view.server, stalled)
     yield from _past_losses(view.server, {peer: found for peer, found in unexplained.items() if peer not in stalled})

@@ -321,6 +321,11 @@ def test_a_stall_during_the_check_is_described_even_on_an_old_connection(tmp_pat
     assert "TCP from server node1 to server node2 has stalled for 4 s" in done.out
 
 
+def test_the_totals_of_a_connection_that_has_replaced_a_stalled_one_are_not_mentioned(tmp_path):
+    done = run("health", _stalling(tmp_path, 1, THREE, {0: 0, 12: 1, 20: 0}, 20))
+    assert ("stalled moments ago" in done.out, "has stalled for" in done.out) == (True, False)
+
+
 def test_a_short_check_of_the_only_voter_is_in_doubt_after_an_outage_of_its_stand_by(tmp_path):
     done = run("health", _stalling(tmp_path, 1, _TWO, {0: 1, 5: 1}, 5))
     assert (done.code, "the packet loss to server node2 may recur" in done.out) == (12, True)
