@@ -358,3 +358,10 @@ def test_a_follower_whose_kernel_is_retransmitting_to_the_leader_is_not_unrespon
 def test_a_retransmitted_heartbeat_at_the_end_of_a_check_does_not_make_a_former_leader_lead():
     """10.77.0.1 was cut off 26 s earlier, and stepped down. TCP repeats its last heartbeats 0.3 s before the end."""
     assert " is leader" not in line("former-leader-retransmits")
+
+
+def test_a_leader_that_resumes_its_requests_after_being_unplugged_was_not_up_in_between():
+    """At a follower. The capture begins 0.6 s before the leader is unplugged for 20 s."""
+    events = run("events", str(TEST_DATA / "reported/unplugged-leader-returns.pcap.xz")).out
+    assert "Server 10.77.0.1 was unreachable" in events
+    assert "although its host was up" not in events

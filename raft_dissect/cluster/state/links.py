@@ -385,6 +385,9 @@ def _is_awaited(outage: Outage, evidence: Evidence) -> bool:
     first, last = requests.first_from(0), requests.last_until(until_ns)
     if first is None or last is None or evidence.has_drops or _attempts(outage.of_kind("unanswered")) < 2:
         return False
+    latest = requests.last_until(outage.last.time_ns) or first
+    if outage.last.time_ns - latest.time_ns >= thresholds.RETRY_NS:
+        return False  # the requests only resumed with the host's return
     is_long = last > outage.last and last.time_ns - first.time_ns >= thresholds.VANISHED_NS
     return is_long and evidence.raft_from(sender, receiver).last_until(until_ns - 1) is None
 
