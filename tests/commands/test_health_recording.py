@@ -1,4 +1,4 @@
-"""The live `health` judges all the packets that `--write` saves."""
+"""When the live `health` stops, and which packets it judges. A file stands for the capture."""
 
 from math import inf
 from types import SimpleNamespace
@@ -8,15 +8,29 @@ import pytest
 from raft_dissect.commands import health
 from raft_dissect.dissection import Dissection
 from raft_dissect.results.condition import conditions
+from tests.support.build.hosts import LEADING, RUNNING, SECOND, THREE, host, write_inspected
+from tests.support.build.packets import START
+from tests.support.build.scripts import address
 from tests.support.paths import SITUATIONS
+
+
+def _options(write=None):
+    flags = dict.fromkeys(("local", "probe", "nagios"), False)
+    return SimpleNamespace(write=write, port=None, servers=3, seconds=None, wait=None, **flags)
 
 
 @pytest.mark.parametrize(("write", "state"), [(None, "healthy"), ("saved.pcapng", "degraded")])
 def test_packets_that_are_still_buffered_count_if_they_are_saved(monkeypatch, write, state):
     """The rest of the file stands for the buffer. A server stops in it, after the cluster was found healthy."""
     monkeypatch.setattr(health, "_DRAIN_SECONDS", inf)
-    flags = dict.fromkeys(("local", "probe", "nagios"), False)
-    options = SimpleNamespace(write=write, port=None, servers=3, seconds=None, wait=None, **flags)
     stop, capture = health._StopRule(0, inf, inf, ("healthy",)), SimpleNamespace(stop=lambda: None)
-    report = health._watch(Dissection(SITUATIONS / "handover.pcap"), capture, stop, options, None)
+    report = health._watch(Dissection(SITUATIONS / "handover.pcap"), capture, stop, _options(write), None)
     assert conditions(report)[0].state == state
+
+
+@pytest.mark.parametrize(("peers", "is_prolonged"), [((2, 3), True), ((2, 3, 4), False)])
+def test_the_usual_time_limit_does_not_end_the_wait_for_an_unconnected_spare(tmp_path, peers, is_prolonged):
+    facts = host(1, (*THREE, "spare"), process=RUNNING._replace(peers=tuple(map(address, peers))))
+    dissection = Dissection(write_inspected(tmp_path, facts, LEADING))
+    report = health._watch(dissection, None, health._StopRule(0, 0, inf, ("healthy",)), _options(), None)
+    assert (report.all_clusters[0].end.time_ns - START > 5 * SECOND) == is_prolonged
