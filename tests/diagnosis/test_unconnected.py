@@ -31,6 +31,7 @@ def _check(path):
         pytest.param({"peers": _VOTERS}, 40, False, True, id="go-dqlite would have tried it"),
         pytest.param({"peers": (*_VOTERS, address(4))}, 10, False, False, id="connected"),
         pytest.param({"peers": _VOTERS, "callers": ("192.0.2.1:40000",)}, 10, False, False, id="perhaps behind NAT"),
+        pytest.param({"peers": _VOTERS, "callers": ("127.0.0.1:40000",)}, 10, False, False, id="perhaps by a proxy"),
     ],
 )
 def test_a_leader_is_watched_until_it_tries_a_spare(tmp_path, fields, seconds, continues, is_mentioned):

@@ -54,13 +54,13 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
 
 
 def _unconnected(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:
-    """Return the peers that do not connect; none if a caller may be one of them, behind NAT."""
+    """Return the peers that do not connect; none if a caller may be one of them, behind NAT or a local proxy."""
     own, peers, processes = view.facts.own, _peers(view, facts.listed), view.recent_processes
     if own is None or not processes or view.facts.probes is not None:
         return ()
     here = {*map(canonical, own.hosts)}
     callers = {split(caller)[0] for process in processes for caller in process.callers}
-    if not all(host in peers or host in here or is_loopback(host) for host in callers):
+    if not callers <= {*peers, *here}:
         return ()
     addresses = {address for process in processes for address in process.peers}
     connected = {name for name, member in facts.listed if member.address in addresses or facts.last_seen(name)}
