@@ -208,8 +208,14 @@ class LxdCluster:
         return self.request(host, "GET", "/1.0/cluster/members?recursion=1", timeout=timeout)
 
     def leader(self, host: int) -> int | None:
-        """The leader's host, according to one of the members."""
-        return next((number for number, member in self.members(host).items() if member.is_leader), None)
+        """The leader's host, according to one of the members; None during an election that outlasts its API's wait."""
+        try:
+            members = self.members(host)
+        except OSError as error:
+            if "no available dqlite leader" in str(error):
+                return None
+            raise
+        return next((number for number, member in members.items() if member.is_leader), None)
 
     def term(self, host: int) -> int:
         """The term that a daemon has written to its disk."""
