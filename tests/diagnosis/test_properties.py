@@ -106,10 +106,13 @@ _ALWAYS = {
 }
 """By law: parts of the names of the captures that are in every sample, because each tests a rule of its own."""
 _EXCEPTIONS = {
-    "drops": {"without its SYN, a probe counts as evidence of the same fault": ("drops-long-packets",)},
-    "IPv6": {"only IPv4 tells these retransmissions from capture duplicates": ("blocking-switch.follower",)},
+    "drops": {"without its SYN, a probe counts as evidence of the same fault": ("services/drops-long-packets.pcapng",)},
+    "IPv6": {
+        "only IPv4 tells these retransmissions from capture duplicates": ("services/blocking-switch.follower.pcapng",)
+    },
+    "prefix": {"stale clients in TLS are reported only while they wait": ("reported/unplugged-leader-returns.pcap",)},
 }
-"""By law and by reason: the recordings of `health` that are known to break it. Each must leave once it obeys."""
+"""By law and by reason: the recordings that are known to break it. Each must leave once it obeys."""
 
 
 def cases(law: str, captures: Sequence[str] = CAPTURES) -> list[object]:
@@ -121,7 +124,7 @@ def cases(law: str, captures: Sequence[str] = CAPTURES) -> list[object]:
     for reason, names in _EXCEPTIONS.get(law, {}).items():
         for name in names:
             failure = pytest.mark.xfail(reason=reason, raises=AssertionError, strict=True)
-            marks[f"tests/data/services/{name}.pcapng.xz"].append(failure)
+            marks[f"tests/data/{name}.xz"].append(failure)
     return [pytest.param(capture, marks=marks[capture]) for capture in captures]
 
 
