@@ -208,7 +208,7 @@ def _of_leader(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | N
 
 
 def _alone(facts: ClusterFacts, view: HostView) -> Step | None:
-    """Return the doubt about an only voter without any contact. It also leads if it is the one that is cut off."""
+    """Return the doubt about an only voter without any contact. It needs no votes, so it leads even when cut off."""
     process = view.facts.process
     silent = [name for name, outcome in view.unconnected if outcome is None and name not in facts.still_missing]
     if process is None or process.is_contacted or not 0 < len(silent) == len(view.facts.members) - 1:
