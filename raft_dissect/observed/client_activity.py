@@ -334,8 +334,8 @@ class ClientActivity:
         """TLS connections that seem to carry statements, each with its latest request."""
         self.preexisting: deque[ObservedConnection] = deque(maxlen=_MAX_CONNECTIONS)
         """All connections that were opened before the capture, regardless of protocol."""
-        self.large_ns: dict[str, int] = {}
-        """The time at which each host last sent a TLS record large enough to hold a log entry."""
+        self.large: dict[str, Activity] = {}
+        """The times at which each host sent TLS records large enough to hold a log entry."""
         self.leader_requests = LeaderRequests()
         self.statement_waits = StatementWaits()
         self._head: TlsRecord | None = None
@@ -361,9 +361,9 @@ class ClientActivity:
             if head is not None and head.connection is connection and _is_body(record.size - head.size):
                 self._sent_statement(connection, head.place)
             elif record.size >= _ENTRY_RECORD and _is_established(record):
-                if len(self.large_ns) >= _MAX_CONNECTIONS:
-                    self.large_ns.clear()
-                self.large_ns[connection.client.host] = record.place.time_ns
+                if (host := connection.client.host) not in self.large:
+                    put(self.large, host, Activity(), MAX_SERVERS)
+                self.large[host].note(*record.place)
 
     def time_requests(self, records: Sequence[TlsRecord]) -> None:
         """Match responses to requests, after `take_records`. Only captures with facts about a host are worth it."""
@@ -383,6 +383,8 @@ class ClientActivity:
         """Drop everything that ended before `before_ns` (nanoseconds since the epoch)."""
         for server in self.servers.values():
             server.forget(before_ns)
+        for sent in self.large.values():
+            sent.timeline().forget(before_ns)
         for connection, place in list(self.encrypted.items()):
             if connection.is_over and place.time_ns < before_ns:
                 del self.encrypted[connection]

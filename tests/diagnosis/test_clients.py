@@ -409,6 +409,13 @@ def test_a_long_wait_for_a_dead_leader_stays_reported_after_its_end(resumed_ms: 
     ] * is_stale
 
 
+def test_an_encrypted_wait_for_a_former_leader_stays_reported_after_its_return() -> None:
+    """The requests are sent at 1.2 s, and the unplugged leader sends again at 21.2 s."""
+    outage, stale = api.analyze(TEST_DATA / "reported" / "unplugged-leader-returns.pcap.xz").root_causes[:2]
+    assert (outage.kind, stale.kind, stale.severity) == ("server_gone", "stale_clients", "note")
+    assert "seemed to wait up to 20 s for the former leader (server 10.77.0.1)" in stale.text
+
+
 # Upgrades
 
 

@@ -68,6 +68,7 @@ _ALWAYS = {
         "peer-firewall-resets",
         "restart-with-leader",
         "syns-reset.probed",
+        "unplugged-leader-returns",
         "voter-removed",
     ),
     "member list": ("27007-", "27014-", "35323-", "44031-"),
@@ -110,7 +111,6 @@ _EXCEPTIONS = {
     "IPv6": {
         "only IPv4 tells these retransmissions from capture duplicates": ("services/blocking-switch.follower.pcapng",)
     },
-    "prefix": {"stale clients in TLS are reported only while they wait": ("reported/unplugged-leader-returns.pcap",)},
 }
 """By law and by reason: the recordings that are known to break it. Each must leave once it obeys."""
 

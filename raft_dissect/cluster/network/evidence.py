@@ -227,9 +227,10 @@ class Evidence:
             if connection.server.port in self.directory.ports and (name := self.directory.at(str(connection.server))):
                 yield name, connection, asked
 
-    def sent_large_ns(self, name: ServerName) -> int:
-        """Return the last time at which a server sent a TLS record that may hold a log entry; 0 if it never did."""
-        return max(self._observations.clients.large_ns.get(host, 0) for host in self.hosts(name))
+    def sent_large(self, name: ServerName) -> LifeSigns:
+        """Return the times at which a server sent TLS records that may hold a log entry."""
+        large = self._observations.clients.large
+        return LifeSigns((large[host].timeline() for host in self.hosts(name) if host in large), self.end.time_ns)
 
     def is_stray(self, name: ServerName) -> bool:
         """Whether a server sends from an address that no member connects to or lists, as after a move or behind NAT."""
