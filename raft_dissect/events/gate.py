@@ -13,6 +13,7 @@ from raft_dissect.cluster.state.observer import is_blind
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.diagnosis import confirmation, diagnose_cluster
 from raft_dissect.diagnosis.causes import flattened
+from raft_dissect.diagnosis.findings import MAX_EVIDENCE
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 from raft_dissect.events.kinds import ClusterEvent, VoterCount
 from raft_dissect.util.addresses import split
@@ -191,15 +192,9 @@ class Gate:
                 yield self._end(key, ends[max(ends)], max(ends))
 
     def _is_new(self, finding: Finding, facts: ClusterFacts) -> bool:
-        """Whether a finding has not been emitted yet. The end of one that has been can still shift a little."""
+        """Whether a finding has not been emitted yet."""
         closed = self._closed.get(_key(finding))
-        if (
-            closed is not None
-            and finding.ended is not None
-            and finding.ended.time_ns <= closed.time_ns + facts.timing.hung_ns
-        ):
-            return False
-        return _key(finding) not in self._findings
+        return _key(finding) not in self._findings and not (closed and _is_covered(finding, closed, facts))
 
     def _begin(self, finding: Finding, now: Place) -> Iterator[ClusterEvent]:
         key = _key(finding)
@@ -244,6 +239,18 @@ class Gate:
 
 def _key(finding: Finding) -> _Key:
     return finding.kind, None if KINDS[finding.kind].of_cluster or not finding.servers else finding.servers[0]
+
+
+def _is_covered(finding: Finding, closed: Place, facts: ClusterFacts) -> bool:
+    """Whether a past finding adds nothing to the one that was emitted with the end `closed`.
+
+    Any end can still shift a little, and that of an outage by a whole TCP backoff. Its evidence lists their starts.
+    """
+    if finding.ended is None:
+        return False
+    lists_outages = KINDS[finding.kind].subject == "absence" and 0 < len(finding.evidence) < MAX_EVIDENCE
+    is_near = finding.ended.time_ns <= closed.time_ns + facts.timing.hung_ns
+    return is_near or (lists_outages and max(finding.evidence) < closed)
 
 
 def _may_resume(finding: Finding, facts: ClusterFacts, now: Place) -> bool:
