@@ -1,6 +1,9 @@
 """Decides from the records of a TLS handshake whether it succeeded, or which side aborted it. No keys are needed.
 
 Only an alert proves an abort. A connection that is merely closed may be a health check, or a canceled leader probe.
+
+A client that offers HTTP/2 is a web client, whose outcome says nothing about the trust between members. Members upgrade
+an HTTP/1.1 connection, or use no HTTP at all.
 """
 
 from __future__ import annotations
@@ -8,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.observed.observations import Abort
-from raft_dissect.wire.tls_handshake import ALERTS, validity
+from raft_dissect.wire.tls_handshake import ALERTS, offers_http2, validity
 
 if TYPE_CHECKING:
     from raft_dissect.observed.observations import Connections, Observations
@@ -63,6 +66,8 @@ class Handshake:
             self._succeed(place)
         elif not self._is_encrypted[by_client]:
             self._messages[by_client] = (self._messages[by_client] + body)[:_MAX_MESSAGES]
+            if by_client and offers_http2(self._messages[by_client]):
+                self._end(None)
 
     def _encrypted(self, by_client: bool, size: int, place: Place) -> None:
         """Classify an encrypted TLS 1.3 record by its size: no other record is as short as an alert."""

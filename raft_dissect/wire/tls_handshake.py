@@ -1,4 +1,4 @@
-"""The cleartext parts of a TLS handshake: alerts and, up to TLS 1.2, the validity periods of certificates."""
+"""The cleartext parts of a TLS handshake: protocols, alerts and, up to TLS 1.2, the validity of certificates."""
 
 from __future__ import annotations
 
@@ -27,6 +27,10 @@ ALERTS = {
 }
 """The descriptions of fatal alerts (RFC 8446, section 6)."""
 _CERTIFICATE = 11
+_SESSION_ID_AT = 38
+"""The offset in a ClientHello after its header, version and random bytes (RFC 8446, section 4.1.2)."""
+_ALPN = b"\x00\x10"
+_HTTP2 = b"h2"
 _VERSION_TAG = 0xA0
 _UTC_TIME = 0x17
 _FIELDS_BEFORE_ISSUER = 2
@@ -38,6 +42,28 @@ class Validity(NamedTuple):
 
     not_before: int
     not_after: int
+
+
+def offers_http2(hello: bytes) -> bool:
+    """Whether the readable part of a ClientHello offers HTTP/2 by ALPN (RFC 7301)."""
+    if _HTTP2 not in hello:
+        return False
+    rest = hello[_SESSION_ID_AT:]
+    for width in (1, 2, 1):  # the session id, the cipher suites and the compression methods
+        rest = _vector(rest, width)[1]
+    extensions = _vector(rest, 2)[0]
+    while extensions and not extensions.startswith(_ALPN):
+        extensions = _vector(extensions[2:], 2)[1]
+    name, names = b"", _vector(extensions[4:], 2)[0]
+    while names and name != _HTTP2:
+        name, names = _vector(names, 1)
+    return name == _HTTP2
+
+
+def _vector(data: bytes, width: int) -> tuple[bytes, bytes]:
+    """Return the content of a vector whose length takes `width` bytes, and the bytes after it."""
+    end = width + int.from_bytes(data[:width], "big")
+    return data[width:end], data[end:]
 
 
 def validity(messages: bytes) -> Validity | None:

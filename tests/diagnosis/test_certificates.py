@@ -7,7 +7,7 @@ from contextlib import suppress
 import pytest
 
 from raft_dissect import analyze, health
-from raft_dissect.wire.tls_handshake import validity
+from raft_dissect.wire.tls_handshake import offers_http2, validity
 from tests.support.build.capture_files import pcap
 from tests.support.build.heartbeats import beat
 from tests.support.build.packets import Address, Connection
@@ -17,12 +17,16 @@ from tests.support.build.tls_captures import TLS_1_2, TLS_1_3, Exchange
 from tests.support.build.transformations import by_time
 from tests.support.paths import CERTIFICATE, TEST_DATA
 
+CURL = "h2", "http/1.1"
+"""The application protocols that curl, browsers and Prometheus offer."""
 
-def rejection(version):
+
+def rejection(version, protocols=()):
     """The flights of a client that does not trust the server's certificate, by side."""
     client, server = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.load_cert_chain(CERTIFICATE)
     server.maximum_version = version
+    client.set_alpn_protocols(protocols)
     to_client, to_server = ssl.MemoryBIO(), ssl.MemoryBIO()
     sides = client.wrap_bio(to_client, to_server, server_hostname="raft"), server.wrap_bio(to_server, to_client, True)
     flights = []
@@ -34,8 +38,8 @@ def rejection(version):
     return flights
 
 
-def success(version):
-    return list(Exchange(version, None).handshake())
+def success(version, protocols=()):
+    return list(Exchange(version, None, protocols).handshake())
 
 
 def captured(path, *handshakes):
@@ -84,6 +88,25 @@ def test_a_monitor_that_rejects_the_certificate_is_only_a_note(tmp_path, client)
 def test_aborts_between_successful_handshakes_are_those_of_another_program(tmp_path):
     aborted = [(1, 3, rejection(TLS_1_3)), (3, 1, rejection(TLS_1_3))] * 2
     assert severities(captured(tmp_path / "c.pcap", *aborted, (1, 3, success(TLS_1_3)), *aborted)) == []
+
+
+@pytest.mark.parametrize("version", [TLS_1_2, TLS_1_3])
+def test_web_clients_on_two_members_that_reject_each_other_are_no_fault(tmp_path, version):
+    file = captured(tmp_path / "c.pcap", *[(1, 3, rejection(version, CURL)), (3, 1, rejection(version, CURL))] * 3)
+    assert (severities(file), health(file).state) == ([], "healthy")
+
+
+@pytest.mark.parametrize("version", [TLS_1_2, TLS_1_3])
+def test_a_web_client_that_accepts_any_certificate_does_not_hide_a_fault(tmp_path, version):
+    handshakes = (1, 3, rejection(version)), (3, 1, rejection(version)), (1, 3, success(version, CURL))
+    file = captured(tmp_path / "c.pcap", *handshakes * 3)
+    assert (severities(file), health(file).state) == (["problem"], "degraded")
+
+
+def test_a_truncated_client_hello_offers_http2_only_if_that_is_readable():
+    hello = rejection(TLS_1_3, ("http/1.1", "h2"))[0][1][5:]
+    end = hello.index(b"\x08http/1.1\x02h2") + 12
+    assert [offers_http2(hello[:size]) for size in range(len(hello))] == [size >= end for size in range(len(hello))]
 
 
 def test_the_validity_of_a_certificate_is_what_openssl_reads():
