@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 def needs_long_watch(report: Report, conditions: tuple[Condition, ...]) -> bool:
     """Whether an event is due that justifies as long a watch as a doubt does."""
-    return any(awaits(report, conditions) for awaits in (awaits_election, awaits_outage, awaits_spare))
+    return any(awaits(report, conditions) for awaits in (awaits_election, awaits_outage, awaits_spare, awaits_voter))
 
 
 def needs_more_time(report: Report, conditions: tuple[Condition, ...], *, is_hurried: bool) -> bool:
@@ -88,6 +88,20 @@ def awaits_spare(report: Report, conditions: tuple[Condition, ...]) -> bool:
         for found, facts in zip(conditions, report.all_clusters, strict=False)
         for view in facts.hosts
         for outcome in unconnected_members(view, found).values()
+    )
+
+
+def awaits_voter(report: Report, conditions: tuple[Condition, ...]) -> bool:
+    """Whether the leader's next attempts will show why a voter has no connection, whatever other fault is known.
+
+    Those attempts are seconds apart while others, to an unreachable member, are waiting for their timeout.
+    """
+    return any(
+        name in found.members.unseen
+        for found, facts in zip(conditions, report.all_clusters, strict=False)
+        for view in facts.hosts
+        if found.members and view.server == found.leader
+        for name, _ in view.unconnected
     )
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from raft_dissect import analyze
-from raft_dissect.commands.expectations import awaits_spare
+from raft_dissect.commands.expectations import awaits_spare, needs_long_watch
 from raft_dissect.commands.referral import with_probe_hint
 from raft_dissect.results.condition import conditions
 from tests.support.build.heartbeats import beat
@@ -51,6 +51,13 @@ def test_a_spare_that_accepts_the_leaders_connection_but_opens_none_is_mentioned
     """go-dqlite with two members. The spare's firewall drops its outbound connections, so all its writes fail."""
     is_awaiting, _, remarks = _check(TEST_DATA / "services/spare-never-connects.pcapng.xz")
     assert (is_awaiting, "reaches server 10.77.0.2, but has seen no connection from there" in remarks) == (True, True)
+
+
+def test_the_fault_of_a_standby_does_not_end_the_watch_while_a_voter_is_unexplained():
+    """go-dqlite with four members. The leader's link to the stand-by is blocked, and a voter was killed afterwards."""
+    report = analyze(TEST_DATA / "services/voter-refuses-once.pcapng.xz")
+    (found,) = conditions(report)
+    assert (found.state, needs_long_watch(report, (found,))) == ("degraded", True)
 
 
 def test_an_only_voter_without_any_connection_is_not_healthy():
