@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts.hosts import YOUNG_SECONDS
@@ -99,7 +98,7 @@ def _vital_histories(facts: ClusterFacts, view: HostView) -> dict[ServerName, Pe
 
 def _raft_histories(facts: ClusterFacts, view: HostView) -> dict[ServerName, PeerHistory]:
     """Return the histories of the connections with the latest leader, or at that leader with its peers."""
-    latest = facts.current_leader or max(facts.leaders, key=attrgetter("last"), default=None)
+    latest = facts.current_leader or facts.last_active_leader
     leader = latest and latest.leader
     peers = (peer for peer in facts.listed if leader in (view.server, peer[0]) and peer[0] not in facts.still_missing)
     names = {member.address: name for name, member in peers}

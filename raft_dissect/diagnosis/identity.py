@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.servers.addresses import with_unroutable_address
@@ -59,7 +58,7 @@ def _strength(facts: ClusterFacts, move: Rebinding) -> int:
 
 
 def _sends_from_elsewhere(facts: ClusterFacts, found: ServerFact, lost: Unreached) -> Finding:
-    latest = max(facts.leaders, key=attrgetter("term"), default=None)
+    latest = facts.newest_leader
     names = (lost.receiver, found.name) if facts.estimated else (found.name, lost.receiver)
     # A DNS name does not show where the server is now.
     others = (each for each in reversed(reachable_addresses(found)) if is_literal(split(each)[0]))

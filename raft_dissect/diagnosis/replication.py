@@ -22,7 +22,7 @@ _CATCH_UP_SECONDS = 5.0
 def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
     """Report followers that rejected entries and caught up slowly or never."""
     requested = {(pair.leader, pair.follower) for pair in facts.replication}
-    latest = max(facts.leaders, key=lambda leadership: leadership.term, default=None)
+    latest = facts.newest_leader
     unfinished = {catch_up.follower: catch_up for catch_up in facts.catch_ups if catch_up.finished is None}
     for catch_up in facts.catch_ups:
         if catch_up.finished is None and catch_up is not unfinished[catch_up.follower]:

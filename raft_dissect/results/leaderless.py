@@ -66,7 +66,7 @@ def why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding], step
 
 def leader_pause(facts: ClusterFacts, least_ns: int) -> str:
     """Describe a silence of the last leader, which gives its followers nothing to answer; empty if there is none."""
-    last = max(facts.leaders, key=lambda leadership: leadership.last, default=None)
+    last = facts.last_active_leader
     silent_ns = facts.end.time_ns - last.last.time_ns if last and facts.end else 0
     if last is None or silent_ns < least_ns:
         return ""

@@ -169,6 +169,16 @@ class ClusterFacts(NamedTuple):
         return next((found for found in reversed(self.leaders) if found.ended_by == "capture_end"), None)
 
     @property
+    def newest_leader(self) -> Leadership | None:
+        """The leadership with the highest term, even if it has ended. Terms are unknown in encrypted traffic."""
+        return max(self.leaders, key=attrgetter("term"), default=None)
+
+    @property
+    def last_active_leader(self) -> Leadership | None:
+        """The leadership with the latest message, even if it has ended or a newer one has replaced it."""
+        return max(self.leaders, key=attrgetter("last"), default=None)
+
+    @property
     def still_missing(self) -> set[ServerName]:
         """The servers with an absence that has not ended."""
         return {absence.server for absence in self.absences if absence.ended is None}

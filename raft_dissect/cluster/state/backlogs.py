@@ -177,7 +177,7 @@ def is_congested(facts: ClusterFacts, sender: ServerName, receiver: ServerName, 
 
 
 def _acknowledged(facts: ClusterFacts) -> Iterator[Backlog]:
-    leader = max(facts.leaders, key=lambda leadership: leadership.term, default=None)
+    leader = facts.newest_leader
     if leader is None or facts.end is None:
         return
     for pair in facts.replication:

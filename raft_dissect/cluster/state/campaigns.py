@@ -29,7 +29,7 @@ def campaigning(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> It
 
 def _terms(facts: ClusterFacts) -> Iterator[tuple[Leadership, Place, int]]:
     """Yield each leadership, its end, and the time after which a vote request may belong to the next election."""
-    latest = max(facts.leaders, key=lambda leadership: leadership.term, default=None)
+    latest = facts.newest_leader
     for leader, successor in zip(facts.leaders, (*facts.leaders[1:], None), strict=False):
         if leader is latest and leader.ended_by == "capture_end":
             yield leader, Place(NEVER_NS, 0), NEVER_NS

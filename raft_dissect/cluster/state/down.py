@@ -320,7 +320,7 @@ class _Server:
     @cached_property
     def _is_at_its_leader(self) -> bool:
         """Whether the capture would show the last leader's messages to this server."""
-        leader = max(self._facts.leaders, key=lambda leadership: leadership.last, default=None)
+        leader = self._facts.last_active_leader
         if leader is None:
             return self._evidence.sees_tcp  # system calls show a successful connection only once it carries Raft
         if leader.leader in (self._name, self._facts.vantage):
