@@ -48,14 +48,16 @@ def sees_all_it_can(
 
 
 def may_recur(report: Report, conditions: tuple[Condition, ...]) -> bool:
-    """Whether a check without a fault should continue, after an election, carrier losses or one follower's stall.
+    """Whether a check without a fault should continue, after a sign that is too weak for a doubt.
 
-    None is a doubt: an election may be planned, the kernel does not date its losses, and that stall delays no commit.
+    An election may be planned, the kernel does not date carrier losses, and one follower's stall delays no commit.
+    An idle cluster sends so few segments that even heavy loss may show only as one or two retransmissions.
     """
     return all(found.state in ("healthy", "unknown") for found in conditions) and any(
         view.has_new_term
         or (view.facts.counters is not None and view.facts.counters.carrier_losses >= MIN_LOSSES)
         or any(not run.is_repeated for run in current_slow_stores(facts).values())
+        or any(path.retransmissions for path in facts.paths)
         for facts in report.all_clusters
         for view in facts.hosts
         if view.place.time_ns - view.first.time_ns < STABLE_NS

@@ -73,6 +73,12 @@ def test_a_followers_first_slow_write_prolongs_a_check():
     assert may_recur(report, conditions(report))
 
 
+def test_the_first_retransmissions_prolong_a_check():
+    """The leader of an idle go-dqlite cluster drops 15 % of its inbound segments."""
+    report = analyze(TEST_DATA / "services/first-retransmissions.pcapng.xz")
+    assert may_recur(report, conditions(report))
+
+
 def test_a_host_is_not_said_to_share_the_wrong_record_of_another_host(health):
     def resolving(at, *numbers):
         pairs = zip(host(at).members, numbers, strict=True)

@@ -7,12 +7,13 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import thresholds
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
-    from raft_dissect.cluster.facts import ServerName
+    from raft_dissect.cluster.facts import PathFact, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import Loss
+    from raft_dissect.values import Place
     from raft_dissect.values.host import PeerHistory
 
 LOSSY_SECONDS = 3
@@ -30,8 +31,23 @@ def loss_rate(losses: Sequence[Loss], least_seconds: int) -> float | None:
     """
     measured = [loss.segments for loss in losses if loss.segments]
     rate = len(measured) / max(sum(measured), 1)
-    seconds = {loss.place.time_ns // thresholds.TOGETHER_NS for loss in losses}
-    return rate if len(seconds) >= least_seconds and rate >= thresholds.MIN_LOSS_RATE else None
+    return rate if _is_lossy(rate, (loss.place for loss in losses), least_seconds) else None
+
+
+def retransmitted(paths: Sequence[PathFact], period_ns: range) -> list[Place]:
+    """Return the retransmissions in a period; none if their share of all paths is ordinary, or if they are one burst.
+
+    Unlike `loss_rate`, this counts lost ACKs too, and needs no second loss on the same connection.
+    """
+    events = (event for path in paths for event in path.events if event.kind == "retransmissions")
+    places = [place for event in events for place in (event.place, event.last) if place.time_ns in period_ns]
+    rate = sum(path.retransmissions for path in paths) / max(sum(path.segments for path in paths), 1)
+    return places if _is_lossy(rate, places, LOSSY_SECONDS) else []
+
+
+def _is_lossy(rate: float, places: Iterable[Place], least_seconds: int) -> bool:
+    seconds = {place.time_ns // thresholds.TOGETHER_NS for place in places}
+    return len(seconds) >= least_seconds and rate >= thresholds.MIN_LOSS_RATE
 
 
 def has_heavy_loss(history: PeerHistory) -> bool:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import WriteDoubt
 from raft_dissect.cluster.leadership.timeouts import DQLITE
-from raft_dissect.cluster.network.loss_rates import LOSSY_SECONDS, loss_rate
+from raft_dissect.cluster.network.loss_rates import LOSSY_SECONDS, loss_rate, retransmitted
 from raft_dissect.cluster.state.hosts import is_sending, voters_of
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.recurrence import Period, recurring
@@ -244,9 +244,8 @@ def _losses(facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
     recent = range(end_ns - thresholds.STABLE_NS, end_ns)
     routes = (route for _, listener, route in evidence.contacts if listener not in facts.strangers)
     losses = [loss for route in routes for loss in route.losses if loss.place.time_ns in recent]
-    if loss_rate(losses, LOSSY_SECONDS) is None:
-        return None
-    return WriteDoubt("loss", (end_ns - min(losses).place.time_ns) / 1e9)
+    places = [loss.place for loss in losses] if loss_rate(losses, LOSSY_SECONDS) else retransmitted(facts.paths, recent)
+    return WriteDoubt("loss", (end_ns - min(places).time_ns) / 1e9) if places else None
 
 
 def _of_follower(
