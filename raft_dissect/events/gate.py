@@ -13,7 +13,6 @@ from raft_dissect.cluster.state.observer import is_blind
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.diagnosis import confirmation, diagnose_cluster
 from raft_dissect.diagnosis.causes import flattened
-from raft_dissect.diagnosis.findings import MAX_EVIDENCE
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 from raft_dissect.events.kinds import ClusterEvent, VoterCount
 from raft_dissect.util.addresses import split
@@ -58,6 +57,8 @@ class Gate:
         self._quorum_lost: Place | None = None
         self._closed: dict[_Key, Place] = {}
         """For each key, the end of its last emitted verdict."""
+        self._resolved: dict[_Key, Finding] = {}
+        """For each key, the finding whose end was emitted last."""
         self._held: dict[_Key, int] = {}
         """Since when the diagnosis has had a finding that is not open, or has lacked one that is."""
 
@@ -192,19 +193,23 @@ class Gate:
                 yield self._end(key, ends[max(ends)], max(ends))
 
     def _is_new(self, finding: Finding, facts: ClusterFacts) -> bool:
-        """Whether a finding has not been emitted yet."""
-        closed = self._closed.get(_key(finding))
-        return _key(finding) not in self._findings and not (closed and _is_covered(finding, closed, facts))
+        """Whether a finding has not been emitted yet.
+
+        The end of one that has been can still shift a little, or by a whole TCP backoff without changing its summary.
+        """
+        key, ended = _key(finding), finding.ended
+        closed, resolved = self._closed.get(key), self._resolved.get(key)
+        is_near = closed and ended and ended.time_ns <= closed.time_ns + facts.timing.hung_ns
+        is_same = resolved and ended and (resolved.summary, resolved.evidence) == (finding.summary, finding.evidence)
+        return key not in self._findings and not (is_near or is_same)
 
     def _begin(self, finding: Finding, now: Place) -> Iterator[ClusterEvent]:
         key = _key(finding)
         self._held.pop(key, None)
         yield ClusterEvent("finding_begun", finding.evidence[0] if finding.evidence else now, finding, finding.cluster)
-        if finding.ended is None:
-            self._findings[key] = finding
-        else:
-            self._close(key, finding.ended)
-            yield ClusterEvent("finding_ended", finding.ended, finding, finding.cluster)
+        self._findings[key] = finding
+        if finding.ended is not None:
+            yield self._end(key, finding, finding.ended)
 
     def _withdraw(
         self,
@@ -231,6 +236,7 @@ class Gate:
     def _end(self, key: _Key, finding: Finding, ended: Place) -> ClusterEvent:
         del self._findings[key]
         self._close(key, ended)
+        put(self._resolved, key, finding, _MAX_CLOSED)
         return ClusterEvent("finding_ended", ended, finding._replace(caused_by=None), finding.cluster)
 
     def _close(self, key: _Key, ended: Place) -> None:
@@ -239,18 +245,6 @@ class Gate:
 
 def _key(finding: Finding) -> _Key:
     return finding.kind, None if KINDS[finding.kind].of_cluster or not finding.servers else finding.servers[0]
-
-
-def _is_covered(finding: Finding, closed: Place, facts: ClusterFacts) -> bool:
-    """Whether a past finding adds nothing to the one that was emitted with the end `closed`.
-
-    Any end can still shift a little, and that of an outage by a whole TCP backoff. Its evidence lists their starts.
-    """
-    if finding.ended is None:
-        return False
-    lists_outages = KINDS[finding.kind].subject == "absence" and 0 < len(finding.evidence) < MAX_EVIDENCE
-    is_near = finding.ended.time_ns <= closed.time_ns + facts.timing.hung_ns
-    return is_near or (lists_outages and max(finding.evidence) < closed)
 
 
 def _may_resume(finding: Finding, facts: ClusterFacts, now: Place) -> bool:

@@ -56,16 +56,16 @@ def test_a_finding_that_vanishes_for_a_moment_is_neither_ended_nor_repeated(find
     ]
 
 
-@pytest.mark.parametrize(("began", "is_repeated"), [((1,), False), ((1, 12), True)])
-def test_a_finding_whose_end_moves_is_repeated_only_with_later_evidence(monkeypatch, began, is_repeated) -> None:
+@pytest.mark.parametrize("news", [{}, {"evidence": (at(1), at(12))}, {"summary": "it was down for up to 14 s"}])
+def test_a_finding_whose_end_moves_is_repeated_only_if_it_says_more(monkeypatch, news) -> None:
     """A late retransmission can postpone the end of an outage."""
     past = DOWN._replace(evidence=(at(1),), ended=at(5))
-    moved = DOWN._replace(evidence=tuple(map(at, began)), ended=at(15))
+    moved = past._replace(ended=at(15), **news)
     monkeypatch.setattr(gate, "is_blind", lambda _: False)
     monkeypatch.setattr(gate, "diagnose_cluster", lambda _, evidence: [past if evidence.end < at(15) else moved])
     own = gate.Gate()
     polls = (own.findings(NOTHING, SimpleNamespace(end=at(second)), 0, is_last=False) for second in range(5, 25))
-    assert [event.kind for events in polls for event in events].count("finding_begun") == 1 + is_repeated
+    assert [event.kind for events in polls for event in events].count("finding_begun") == 1 + bool(news)
 
 
 def test_a_vague_finding_stays_open_until_its_cause_is_confirmed(findings) -> None:
