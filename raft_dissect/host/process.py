@@ -80,7 +80,7 @@ def inspect_process(pid: int, folder: str | None) -> ServerProcess:
     require_running(pid)
     status = status_of(pid)
     limit = re.search(r"^Max open files +(\d+)", Path(f"/proc/{pid}/limits").read_text(), re.MULTILINE)
-    is_paused = status[0] == b"T" or _is_frozen(pid) or _is_held_by_debugger(pid)
+    is_paused = is_suspended(pid)
     stalled_on = [resource for resource, name in _PRESSURE_FILES.items() if _is_stalled(_cgroup_file(pid, name))]
     if "memory" not in stalled_on and waits_for_memory(Path(f"/proc/{pid}/task")):
         stalled_on.append("memory")
@@ -93,6 +93,13 @@ def inspect_process(pid: int, folder: str | None) -> ServerProcess:
         max_open_files=int(limit[1]) if limit else None,
         stalled_on=tuple(stalled_on),
     )
+
+
+def is_suspended(pid: int) -> bool:
+    """Whether a signal, a debugger or the cgroup freezer has stopped a process; False if it has exited."""
+    with suppress(OSError, IndexError):
+        return status_of(pid)[0] == b"T" or _is_frozen(pid) or _is_held_by_debugger(pid)
+    return False
 
 
 def require_running(pid: int) -> None:

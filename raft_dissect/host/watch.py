@@ -24,7 +24,7 @@ from raft_dissect.capture.interfaces.privileges import drop_privileges
 from raft_dissect.host.inspection import inspections, with_addresses
 from raft_dissect.host.load import counters, load_between
 from raft_dissect.host.probes import Api, probe, resolve
-from raft_dissect.host.process import SlowAppends, appending
+from raft_dissect.host.process import SlowAppends, appending, is_suspended
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -40,6 +40,8 @@ _PAUSE_SECONDS = 2.0
 _SAMPLE_SECONDS = 0.1
 _FIRST_SECONDS = 5.0
 """How long to wait for the first facts of a running server. A hanging file system must not prevent the capture."""
+_SUSPENSION_SECONDS = 5.0
+"""A suspended server brings the next round forward at most this often, because a round may probe all members."""
 _LOAD_READINGS = 4
 """The load is averaged over this many rounds."""
 _EXIT_SECONDS = 0.5
@@ -119,7 +121,7 @@ def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None,
             facts = facts._replace(probes=probe(facts.members, api=api))
             parent.sendall(encode_facts(_with_load(facts, server, readings[0])) + b"\n")
 
-    appends = SlowAppends()
+    appends, suspended_at = SlowAppends(), -math.inf
     with network_of(namespace):
         for number, (facts, server) in enumerate(inspections(target)):
             readings.append(server and counters(server.pid))
@@ -127,10 +129,20 @@ def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None,
             process = facts.process and facts.process._replace(slow_appends_ms=stalls)
             wait = partial(_wait_and_sample, appends, server)
             job = partial(send, facts._replace(process=process), server, is_first=not number)
-            # The second stall proves a slow disk, and a short watch may end before the pause does.
-            enough = 2 if len(stalls) < 2 else math.inf
-            if not _run_round(job, parent, wait) or wait([parent.fileno()], _PAUSE_SECONDS, enough):
+            suspended_at = time.monotonic() if facts.is_paused else suspended_at
+            unsuspended = server if time.monotonic() - suspended_at > _SUSPENSION_SECONDS else None
+            has_news = partial(_has_news, appends, len(stalls), unsuspended)
+            if not _run_round(job, parent, wait) or wait([parent.fileno()], _PAUSE_SECONDS, has_news):
                 return
+
+
+def _has_news(appends: SlowAppends, known_stalls: int, unsuspended: LocalServer | None) -> bool:
+    """Whether the next round is due at once. A short watch may end before the pause does, and so may a suspension.
+
+    The second stall proves a slow disk. `unsuspended` is the server, unless a recent round has found it suspended.
+    """
+    is_slow = known_stalls < 2 <= len(appends.milliseconds)
+    return is_slow or (unsuspended is not None and is_suspended(unsuspended.pid))
 
 
 def _with_load(facts: HostFacts, server: LocalServer | None, since: Counters | None) -> HostFacts:
@@ -141,13 +153,17 @@ def _with_load(facts: HostFacts, server: LocalServer | None, since: Counters | N
 
 
 def _wait_and_sample(
-    appends: SlowAppends, server: LocalServer | None, files: list[int], seconds: float, enough: float = math.inf
+    appends: SlowAppends,
+    server: LocalServer | None,
+    files: list[int],
+    seconds: float,
+    has_news: Callable[[], bool] = lambda: False,
 ) -> list[int]:
-    """Time the server's writes for `seconds`, or until `enough` have stalled. Return earlier with readable files."""
+    """Time the server's writes for `seconds`, or until `has_news` is true. Return earlier with readable files."""
     deadline = time.monotonic() + seconds
     while not (ready := select.select(files, [], [], _SAMPLE_SECONDS)[0]) and time.monotonic() < deadline:
         appends.note(() if server is None else appending(server.pid), time.monotonic())
-        if len(appends.milliseconds) >= enough:
+        if has_news():
             break
     return ready
 

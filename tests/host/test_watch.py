@@ -1,5 +1,9 @@
 """The pause between two inspections of the host."""
 
+import os
+import signal
+import subprocess
+from functools import partial
 from itertools import count
 from types import SimpleNamespace
 
@@ -14,5 +18,18 @@ def test_the_pause_ends_with_the_stall_that_proves_a_slow_disk(monkeypatch):
     monkeypatch.setattr(watch, "time", SimpleNamespace(monotonic=lambda: next(ticks) / 4))
     monkeypatch.setattr(watch, "_SAMPLE_SECONDS", 0)
     appends = SlowAppends()
-    assert watch._wait_and_sample(appends, SimpleNamespace(pid=1), [], 60, enough=2) == []
+    has_news = partial(watch._has_news, appends, 0, None)
+    assert watch._wait_and_sample(appends, SimpleNamespace(pid=1), [], 60, has_news) == []
     assert appends.milliseconds == (1000, 500)
+
+
+def test_the_pause_ends_as_soon_as_the_server_is_suspended():
+    """A server that is stopped for a quarter of the time would otherwise be running at most inspections."""
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as server:
+        has_news = partial(watch._has_news, SlowAppends(), 0, server)
+        before = has_news()
+        server.send_signal(signal.SIGSTOP)
+        os.waitpid(server.pid, os.WUNTRACED)
+        during = has_news()
+        server.kill()
+    assert (before, during, has_news()) == (False, True, False)
