@@ -57,5 +57,7 @@ MIN_LOSS_RATE = 0.02
 
 Ordinary congestion causes less loss than this.
 """
+MEASURABLE_LOSSES = 20
+"""A loss rate rests on the gaps between losses. With fewer, only the short gaps are complete, which inflates it."""
 LARGE_SEGMENT = 1000
 """A segment with at least this many bytes of payload may exceed the MTU of a tunnel."""

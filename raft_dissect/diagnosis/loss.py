@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.thresholds import MEASURABLE_LOSSES
 from raft_dissect.diagnosis.findings import Advice, Description, Finding, last_end
-from raft_dissect.diagnosis.words import server, servers
-from raft_dissect.util.units import counted
+from raft_dissect.diagnosis.words import seconds_between, server, servers
+from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -62,11 +63,20 @@ def _lossy_links(facts: ClusterFacts) -> Iterator[Finding]:
         yield _finding(name, own)
 
 
+def _summary(faults: Sequence[LinkFault], where: str) -> str:
+    """State the extent of the loss: as a rate if there are enough losses to measure one, and otherwise as a count."""
+    lost = sum(fault.times for fault in faults)
+    if lost < MEASURABLE_LOSSES:
+        seconds = seconds_between(min(fault.place for fault in faults), max(fault.last for fault in faults))
+        return f"packet loss {where} ({lost} times in {duration(seconds)})"
+    rate = lost / sum(fault.times / (fault.loss_rate or 1) for fault in faults)
+    loss = "heavy packet loss" if rate > _MEASURABLE_RATE else f"packet loss of about {100 * rate:.0f} %"
+    return f"{loss} {where}"
+
+
 def _finding(name: ServerName, faults: Sequence[LinkFault]) -> Finding:
     peers = tuple(dict.fromkeys(end for fault in faults for end in (fault.sender, fault.receiver) if end != name))
     lost = sum(fault.times for fault in faults)
-    rate = lost / sum(fault.times / (fault.loss_rate or 1) for fault in faults)
-    loss = "heavy packet loss" if rate > _MEASURABLE_RATE else f"packet loss of about {100 * rate:.0f} %"
     if len(peers) > 1:
         where, check = f"at {server(name)}, on its links to {servers(peers)}", f"the interface of {server(name)}"
     else:
@@ -75,7 +85,7 @@ def _finding(name: ServerName, faults: Sequence[LinkFault]) -> Finding:
         severity="warning",
         kind="retransmissions",
         description=Description(
-            f"{loss} {where}",
+            _summary(faults, where),
             f"{counted(lost, 'segment')} arrived only when retransmitted",
         ),
         advice=Advice(f"check {check} for errors and drops, for example with `ip -s link`"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
+from raft_dissect.cluster.thresholds import MEASURABLE_LOSSES
 from raft_dissect.report.rates import data_unknown, leading_seconds, per_second, rate
 from raft_dissect.report.words import (
     ELECTION_CAUSES,
@@ -224,7 +225,8 @@ def top_row(fact: Written, writer: Writer, _: object) -> str:
 
 def link_fault(fact: LinkFault, *_: object) -> str:
     """Describe a link fault, with its loss rate if that was measured."""
-    return LINK_FAULTS[fact.kind] + ("" if fact.loss_rate is None else f" ({fact.loss_rate:.0%})")
+    is_measured = fact.loss_rate is not None and fact.times >= MEASURABLE_LOSSES
+    return LINK_FAULTS[fact.kind] + (f" ({fact.loss_rate:.0%})" if is_measured else "")
 
 
 def estimated_duration(fact: Any, page: Page, _: object) -> str:

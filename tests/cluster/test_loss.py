@@ -25,9 +25,15 @@ def loss_findings(lost):
 
 @pytest.mark.parametrize("later", [[], [1090]])
 def test_a_lossy_period_stays_reported_whatever_follows(later):
-    (finding,) = loss_findings([*range(10, 80, 10), *later])
+    (finding,) = loss_findings([*range(10, 210, 10), *later])
     assert finding.text.startswith("Packet loss of about 10 %")
     assert finding.ended is not None
+
+
+def test_a_few_losses_are_counted_because_their_rate_would_be_a_guess():
+    """Each lost segment takes 0.92 s, and each other one 0.02 s."""
+    (finding,) = loss_findings(range(10, 80, 10))
+    assert finding.summary.endswith("(7 times in 6.6 s)")
 
 
 def test_one_loss_in_a_hundred_segments_is_ordinary():

@@ -94,7 +94,7 @@ def test_a_few_delayed_kilobytes_are_no_large_transfer():
 
 def test_a_path_that_delivers_does_not_lose_all_packets():
     """The leader's switch port passes 20 packets a second, and a third of the writes succeed."""
-    assert "heavy packet loss between" in line("policed-port")
+    assert "packet loss between" in line("policed-port")
 
 
 def test_a_member_behind_a_throttled_port_does_not_blame_its_peer():
@@ -201,7 +201,7 @@ def test_a_follower_whose_responses_are_lost_is_not_hung():
     [
         ("lossy-leader", "% at server 10.77.0.5, on its links"),
         ("lossy-leader.probed", "10.77.0.5 has retransmitted"),
-        ("lossy-leader.of-three", "% between servers 10.77.0.3 and 10.77.0.1"),
+        ("lossy-leader.of-three", "loss between servers 10.77.0.3 and 10.77.0.1"),
         ("lossy-leader.lagging", "node1 lags behind over the lossy link of server node2; server node2 has packet loss"),
     ],
 )
