@@ -79,6 +79,17 @@ def test_the_first_retransmissions_prolong_a_check():
     assert may_recur(report, conditions(report))
 
 
+def test_retransmissions_in_three_seconds_rule_out_healthy_although_no_connection_lost_two_segments():
+    """The same fault, in another check."""
+    done = run("health", str(TEST_DATA / "services/lost-acks.pcapng.xz"))
+    assert (done.code, "repeatedly retransmitted segments" in done.out) == (12, True)
+
+
+def test_the_retransmissions_to_a_standby_leave_the_cluster_healthy():
+    """Of two stand-bys, one is cut off from the leader, and the other drops a quarter of its inbound segments."""
+    assert run("health", str(TEST_DATA / "services/lossy-standby.pcapng.xz")).out.startswith("healthy")
+
+
 def test_a_host_is_not_said_to_share_the_wrong_record_of_another_host(health):
     def resolving(at, *numbers):
         pairs = zip(host(at).members, numbers, strict=True)

@@ -244,7 +244,10 @@ def _losses(facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
     recent = range(end_ns - thresholds.STABLE_NS, end_ns)
     routes = (route for _, listener, route in evidence.contacts if listener not in facts.strangers)
     losses = [loss for route in routes for loss in route.losses if loss.place.time_ns in recent]
-    places = [loss.place for loss in losses] if loss_rate(losses, LOSSY_SECONDS) else retransmitted(facts.paths, recent)
+    # An outage causes retransmissions too, and those to a stand-by delay no commit.
+    vital = {*voters_of(facts), facts.vantage} - {absence.server for absence in facts.absences}
+    paths = [path for path in facts.paths if {path.sender, path.receiver} <= vital]
+    places = [loss.place for loss in losses] if loss_rate(losses, LOSSY_SECONDS) else retransmitted(paths, recent)
     return WriteDoubt("loss", (end_ns - min(places).time_ns) / 1e9) if places else None
 
 
