@@ -339,6 +339,7 @@ def _unsure(
 def _has_just_fallen_silent(facts: ClusterFacts, members: Quorum) -> bool:
     """Whether all voters that are not seen to follow did so moments ago, so that a longer watch will show why."""
     is_silent = facts.write_doubt is not None and facts.write_doubt.kind in ("silent", "unheard")
+    is_silent = is_silent or any(map(recent_pause, facts.hosts))  # a paused server receives nothing
     return is_silent and bool(members.unseen) and all(map(facts.last_seen, members.unseen))
 
 

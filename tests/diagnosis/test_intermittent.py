@@ -387,6 +387,17 @@ def test_a_pause_stays_reported_after_the_process_runs_again(tmp_path, paused_at
     assert run("health", str(path)).out.count("paused") == 1
 
 
+def test_a_leader_that_has_just_resumed_does_not_blame_its_followers_for_their_silence(tmp_path):
+    """It is paused from 5.0 to 7.4 s, and the capture ends before the responses to its first heartbeats."""
+    paused = host(1, process=RUNNING._replace(is_paused=True))
+    packets = beat(beat(Script(), 0, 5000, 2, 3), 7400, 7500).packets()
+    items = [inspected(host(1)), inspected(paused, 5.1), inspected(host(1), 7.3), *packets]
+    path = tmp_path / "paused.pcapng"
+    path.write_bytes(b"".join(pcapng_file(sorted(items, key=lambda item: getattr(item, "place", item).time_ns), 1)))
+    line = run("health", str(path)).out
+    assert ("was paused" in line, "no Raft response" in line) == (True, False)
+
+
 def test_a_member_that_has_only_just_been_paused_is_not_said_to_have_exited(tmp_path):
     paused = host(1, process=RUNNING._replace(is_paused=True))
     path = tmp_path / "paused.pcapng"
