@@ -261,6 +261,9 @@ def _process(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
         yield _finding(
             "process_stalled", name, text, Advice("resume it (SIGCONT) or its container, or detach the debugger")
         )
+    elif view.is_often_paused:
+        text = Description("keeps being paused", "a signal, a debugger or the cgroup freezer stops its process")
+        yield _finding("process_stalled", name, text, Advice(CHECK_PAUSE))
     elif process.stalled_on:
         text = Description(f"is stalled on {listed(process.stalled_on)}", "it has been waiting for seconds")
         suspect = "its disk and its file system" if process.stalled_on == ("I/O",) else "the load of its host"
@@ -279,7 +282,8 @@ def _process(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
 def _past_pause(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[Finding]:
     """Report a pause that has ended. After the last inspection, only the server's messages show that."""
     seen = facts.last_seen(name) or view.place
-    if (pause := (view.place, seen) if view.is_paused and seen > view.place else view.past_pause) is not None:
+    pause = (view.place, seen) if view.is_paused and seen > view.place else view.past_pause
+    if pause is not None and not view.is_often_paused:
         first, ended = pause
         text = Description(f"{server(name)} was paused", "a signal, a debugger or the cgroup freezer had stopped it")
         yield Finding.of("warning", "process_stalled", text, Advice(CHECK_PAUSE), (name,), (first,), ended)

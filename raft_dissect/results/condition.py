@@ -273,7 +273,7 @@ def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool
 
 def _just_over(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:
     """Return the faults of the inspected hosts that have ended during the check. Another fault must not hide them."""
-    pauses = (recent_pause(view) for view in facts.hosts if view.server not in facts.still_missing)
+    pauses = (recent_pause(v) for v in facts.hosts if v.server not in facts.still_missing and not v.is_often_paused)
     routes = (finding for finding in findings if finding.kind in ("no_route", "address_missing") and finding.ended)
     return [*filter(None, pauses), *(Step(finding.summary, finding.action) for finding in routes)]
 

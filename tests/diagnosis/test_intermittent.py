@@ -373,28 +373,34 @@ def test_a_follower_that_keeps_losing_its_connections_is_named_and_not_said_to_h
     assert "process not running" not in run("report", capture).out
 
 
+def _with_pauses(folder, paused_at, seconds=range(0, 10, 2), packets=LEADING):
+    """The host is inspected at each of the `seconds`. By default, the traffic lasts until second 10."""
+    paused = host(1, process=RUNNING._replace(is_paused=True))
+    inspections = [inspected(paused if second in paused_at else host(1), second) for second in seconds]
+    items = sorted([*inspections, *packets], key=lambda item: getattr(item, "place", item).time_ns)
+    path = folder / "paused.pcapng"
+    path.write_bytes(b"".join(pcapng_file(items, 1)))
+    return str(path)
+
+
 @pytest.mark.parametrize("paused_at", [(0,), (2, 4), (8,)])
 def test_a_pause_stays_reported_after_the_process_runs_again(tmp_path, paused_at):
-    """The host is inspected every 2 s until second 8, and the traffic lasts until second 10."""
-    paused = host(1, process=RUNNING._replace(is_paused=True))
-    inspections = [inspected(paused if second in paused_at else host(1), second) for second in range(0, 10, 2)]
-    items = sorted([*inspections, *LEADING], key=lambda item: getattr(item, "place", item).time_ns)
-    path = tmp_path / "paused.pcapng"
-    path.write_bytes(b"".join(pcapng_file(items, 1)))
+    path = _with_pauses(tmp_path, paused_at)
     (finding,) = [finding for finding in analyze(path).findings if finding.severity != "note"]
     assert (finding.kind, finding.servers) == ("process_stalled", (1,))
     assert START + paused_at[0] * SECOND == finding.evidence[0].time_ns < finding.ended.time_ns
-    assert run("health", str(path)).out.count("paused") == 1
+    assert run("health", path).out.count("paused") == 1
+
+
+def test_two_pauses_within_seconds_degrade_the_cluster(tmp_path):
+    done = run("health", _with_pauses(tmp_path, (2, 6)))
+    assert (done.code, "keeps being paused" in done.out, done.out.count("paused")) == (10, True, 1)
 
 
 def test_a_leader_that_has_just_resumed_does_not_blame_its_followers_for_their_silence(tmp_path):
-    """It is paused from 5.0 to 7.4 s, and the capture ends before the responses to its first heartbeats."""
-    paused = host(1, process=RUNNING._replace(is_paused=True))
+    """It is paused from 5.0 to 7.3 s, and the capture ends before the responses to its first heartbeats."""
     packets = beat(beat(Script(), 0, 5000, 2, 3), 7400, 7500).packets()
-    items = [inspected(host(1)), inspected(paused, 5.1), inspected(host(1), 7.3), *packets]
-    path = tmp_path / "paused.pcapng"
-    path.write_bytes(b"".join(pcapng_file(sorted(items, key=lambda item: getattr(item, "place", item).time_ns), 1)))
-    line = run("health", str(path)).out
+    line = run("health", _with_pauses(tmp_path, (5.1,), (0, 5.1, 7.3), packets)).out
     assert ("was paused" in line, "no Raft response" in line) == (True, False)
 
 

@@ -92,7 +92,7 @@ from tests.support.paths import TEST_DATA
         # At the leader of an idle LXD. Member 2 drops such packets, and TCP's backoff outlasts the check.
         ("mtu-in-backoff", "node2 is unresponsive: check its host, the firewalls and the MTU", "its process"),
         # At member 2, which is stopped for 2.5 s every 7.5 s.
-        ("paused-follower", "the process of server node2 was paused", "heartbeats"),
+        ("paused-follower", "server node2 keeps being paused", "heartbeats"),
         # The only voter may write 4 KiB/s, and the check ends during one of its writes.
         ("slow-sole-voter", "check the disk and the load of server 10.77.0.1", "healthy"),
         # Member 2 leaks connections to the leader.

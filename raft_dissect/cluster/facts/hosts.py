@@ -1,6 +1,7 @@
 """Facts that come from member lists, from the members' hosts and from probes, tied to the servers of a cluster."""
 
 from collections import Counter
+from itertools import groupby
 from typing import Literal, NamedTuple
 
 from raft_dissect.cluster.facts.network import Unreached
@@ -207,6 +208,12 @@ class HostView(NamedTuple):
     def was_paused(self) -> bool:
         """Whether an earlier inspection of the last few seconds found the local process stopped or frozen."""
         return any(facts.is_paused for facts in self.earlier)
+
+    @property
+    def is_often_paused(self) -> bool:
+        """Whether the inspections of the last few seconds found the local process paused, running and paused again."""
+        runs = groupby(process.is_paused for process in self.recent_processes)
+        return sum(is_paused for is_paused, _ in runs) > 1
 
     @property
     def has_new_term(self) -> bool:
