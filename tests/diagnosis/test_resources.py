@@ -190,6 +190,11 @@ def test_a_starved_leader_does_not_suspect_the_disk_of_a_follower():
     assert "check the disk and the load of server 10.77.0.2;" in line("starved-leader.slow-writes")
 
 
+def test_a_leader_times_the_statements_that_it_cannot_read():
+    """Each of its two calls that write an entry is delayed by 400 ms, and a third of the writes fail."""
+    assert "but a recent statement waited for 803 ms" in line("slow-encrypted-statement")
+
+
 def test_a_follower_is_not_lagging_in_the_first_millisecond_of_a_term():
     """The starved leader has just been replaced. 10.77.0.3 lacks one entry, and the check ends at its rejection."""
     found = line("starved-leader.replaced")

@@ -227,6 +227,11 @@ class Evidence:
             if connection.server.port in self.directory.ports and (name := self.directory.at(str(connection.server))):
                 yield name, connection, asked
 
+    def encrypted_waits(self, name: ServerName) -> list[tuple[int, int]]:
+        """Return when slow statements to a server were sent in TLS, and when they were answered. Needs host facts."""
+        slow = self._observations.clients.statement_waits.slow
+        return [(first, last) for found, first, last in slow if self.directory.at(str(found.server)) == name]
+
     def sent_large(self, name: ServerName) -> LifeSigns:
         """Return the times at which a server sent TLS records that may hold a log entry."""
         large = self._observations.clients.large

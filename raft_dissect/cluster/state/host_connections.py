@@ -42,7 +42,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
         slow_to_answer=tuple(name for name, wait_ns in waits.items() if wait_ns < _SHORT_NS),
         unconnected=tuple((name, _dial_outcome(name, evidence)) for name in _unconnected(view, facts, evidence)),
         awaited=tuple(_awaited(facts, evidence)),
-        statement_waits=_statement_waits(view, facts, evidence, observations),
+        statement_waits=_statement_waits(view, facts, evidence),
         seemingly_failing_ns=tuple(
             answered_ns
             for connection, _, answered_ns in observations.clients.statement_waits.seemingly_failing
@@ -75,9 +75,7 @@ def _dial_outcome(name: ServerName, evidence: Evidence) -> DialOutcome:
     return "refused" if evidence.at_port(name, "refused").first_from(0) else None
 
 
-def _statement_waits(
-    view: HostView, facts: ClusterFacts, evidence: Evidence, observations: Observations
-) -> tuple[float, ...]:
+def _statement_waits(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[float, ...]:
     """Return the waits that neither the round-trip time nor a single brief stall explains."""
     leadership = facts.current_leader
     if leadership is None or view.server is None or view.server == leadership.leader:
@@ -86,8 +84,7 @@ def _statement_waits(
     network_ns = 2 * least_round_trip(evidence.round_trips(view.server, leadership.leader)) * SECOND_NS
     waits = [
         (asked_ns, answered_ns)
-        for connection, asked_ns, answered_ns in observations.clients.statement_waits.slow
-        if evidence.directory.at(str(connection.server)) == leadership.leader
+        for asked_ns, answered_ns in evidence.encrypted_waits(leadership.leader)
         if is_recent(answered_ns, evidence.end.time_ns) and not evidence.drops.within(asked_ns, answered_ns)
         if answered_ns - asked_ns >= SLOW_NS + network_ns
     ]

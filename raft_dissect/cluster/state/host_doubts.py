@@ -83,11 +83,15 @@ def _single_wait(leadership: Leadership, facts: ClusterFacts, evidence: Evidence
 
 
 def _statement_waits(leader: ServerName, evidence: Evidence) -> list[Period]:
-    """Return the long waits for a leader's statements, unless the capture may have dropped the response."""
+    """Return the long waits for a leader's statements, unless the capture may have dropped the response.
+
+    Even at the leader, a connection that is older than the check stays encrypted until it has carried several.
+    """
     waits = (wait for name, clients in evidence.clients if name == leader for wait in clients.all_waits())
     ends = ((wait.request.place, wait.answered or wait.closed or evidence.end) for wait in waits if wait.is_execution)
-    periods = ((first.time_ns, last.time_ns) for first, last in ends)
-    return [period for period in periods if not evidence.drops.within(*period)]
+    periods = [(first.time_ns, last.time_ns) for first, last in ends]
+    periods += evidence.encrypted_waits(leader) if evidence.vantage == leader else ()
+    return [period for period in sorted(periods) if not evidence.drops.within(*period)]
 
 
 def _busy(view: HostView, evidence: Evidence) -> WriteDoubt | None:
