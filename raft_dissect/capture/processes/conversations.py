@@ -31,8 +31,8 @@ _FORWARD_NS = 1_000_000_000
 """A write counts as forwarding a read only if it follows the read within this time."""
 _MAX_INTERNAL_CALLS = 30
 """A UNIX socket is classified as dqlite's own end after this many calls by threads that never use TCP."""
-_CLIENT_REQUESTS = 4
-"""A stream is classified as a dqlite client after this many calls that each hold one whole client message."""
+_CLIENT_MESSAGES = 4
+"""A stream is classified as a dqlite client after this many messages, which are those of one prepared statement."""
 _IDENTIFY_NS = 30_000_000_000
 """How long to wait for a stream that predates the capture to look like Raft; it may be inside a large message."""
 _BULK_READ = 32768
@@ -107,8 +107,10 @@ class _UnixSocket:
         """Its protocol, once that is known."""
         self.matches: Counter[_TcpSocket] = Counter()
         """For each TCP socket, how often a thread has forwarded data between that socket and this one."""
-        self.requests = 0
-        """The number of calls that each held one whole message of the client protocol."""
+        self.messages = 0
+        """The number of calls that each ended with a message of the client protocol."""
+        self.missing: int | None = None
+        """The bytes that the latest call lacked of such a message, if it began with a header."""
         self.begin = b""
         self.since_ns = 0
         """The time of its first call, or of its latest call during a period in which events were dropped."""
@@ -486,18 +488,20 @@ def _kind_of(unix: _UnixSocket, event: SocketEvent) -> _Kind | None:
     preamble = wire.decode_preamble(event.data)
     if preamble is not None and preamble.reserved_zero and wire.is_plausible(*preamble[:3]):
         return "raft"
-    unix.requests += _is_request(event)
-    if unix.requests == _CLIENT_REQUESTS:
+    # The Go client writes a header and its body in separate calls.
+    unix.missing = 0 if event.whole == unix.missing else _missing_bytes(event)
+    unix.messages += unix.missing == 0
+    if unix.messages == _CLIENT_MESSAGES:
         return "client"
     return "other" if event.time_ns - unix.since_ns >= _IDENTIFY_NS else None
 
 
-def _is_request(event: SocketEvent) -> bool:
-    """Whether a call may hold exactly one message of dqlite's client protocol, judging by its header."""
+def _missing_bytes(event: SocketEvent) -> int | None:
+    """Return how much a call lacks of one message of dqlite's client protocol; None if it begins with no header."""
     if event.size < _REQUEST.size:
-        return False
+        return None
     words, nothing = _REQUEST.unpack_from(event.data)
-    return not nothing and event.whole == _REQUEST.size + 8 * words
+    return None if nothing else _REQUEST.size + 8 * words - event.whole
 
 
 def _is_in_use(socket: _TcpSocket | _UnixSocket) -> bool:
