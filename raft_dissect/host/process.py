@@ -157,10 +157,11 @@ def _is_held_by_debugger(pid: int) -> bool:
 def _is_frozen(pid: int) -> bool:
     """Whether the process waits in the freezer of cgroup v1 or v2.
 
-    Containers often lack the cgroup's own files. Since Linux 6.1, only those files show the freezer of v1.
+    Containers often lack the cgroup's own files. Since Linux 6.1, v1 freezes most threads in the call where they sleep.
     """
     with suppress(OSError):
-        if re.search("freezer|refrigerator", Path(f"/proc/{pid}/wchan").read_text()):
+        threads = os.listdir(f"/proc/{pid}/task") if status_of(pid)[0] == b"D" else [str(pid)]
+        if any(re.search("freezer|refrigerator", Path(f"/proc/{pid}/task/{n}/wchan").read_text()) for n in threads):
             return True
         group = re.search(r"^\d+:freezer:(/.+)", Path(f"/proc/{pid}/cgroup").read_text(), re.MULTILINE)
         if group and Path(f"/sys/fs/cgroup/freezer{group[1]}/freezer.state").read_text().strip() == "FROZEN":
