@@ -8,6 +8,7 @@ from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hosts import FREE_SPACE, SEGMENT_BYTES
 from raft_dissect.diagnosis.words import server
 from raft_dissect.util.units import size
+from raft_dissect.values.host import BURDENED_PERCENT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -15,7 +16,6 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.values.host import ServerProcess
 
-_MOST_PERCENT = 50
 _PAGING_FAULTS = 100
 _LARGE_SNAPSHOT_BYTES = 32 << 20
 
@@ -35,10 +35,10 @@ def burdens(view: HostView) -> Iterator[Step]:
 
 def _of_process(name: str, process: ServerProcess) -> Iterator[Step]:
     load = process.load
-    if load is not None and load.waiting_percent >= _MOST_PERCENT:
+    if load is not None and load.waiting_percent >= BURDENED_PERCENT:
         fault = f"a thread of {name} waits for a CPU {load.waiting_percent} % of the time"
         yield Step(fault, "check its CPU quota and the load of its host")
-    elif load is not None and load.running_percent >= _MOST_PERCENT:
+    elif load is not None and load.running_percent >= BURDENED_PERCENT:
         yield Step(f"a thread of {name} uses {load.running_percent} % of a CPU", "check for expensive statements")
     if load is not None and load.major_faults >= _PAGING_FAULTS:
         yield Step(f"{name} has {load.major_faults:,} major page faults per second", "check its memory limit and swap")

@@ -57,7 +57,7 @@ def _is_disturbed(name: ServerName, since_ns: int, facts: ClusterFacts) -> bool:
 def stalling_followers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
     """Yield the followers that keep pausing, each time too briefly to count as hung."""
     leader, end_ns = facts.current_leader, evidence.end.time_ns
-    if leader is None:
+    if leader is None or any(view.server == leader.leader and view.reads_late for view in facts.hosts):
         return
     since_ns = max(leader.first.time_ns, evidence.since_ns, end_ns - _RECENT_NS)
     # A follower does not respond while a long message is arriving.

@@ -290,6 +290,7 @@ def _slow_followers(facts: ClusterFacts, findings: Sequence[Finding]) -> list[st
     """Name the slow followers that have no other fault. A faulty leader makes every follower seem slow."""
     faults = (finding for finding in findings if is_ongoing(finding) and KINDS[finding.kind].subject != "writes")
     named = {name for found in faults for name in found.servers[: 2 if KINDS[found.kind].subject == "link" else 1]}
+    named |= {view.server for view in facts.hosts if view.server is not None and view.reads_late}
     is_path_named = bool(slow_path(facts, findings))
     return [
         Step(f"{server(name)} takes {duration(run.mean_seconds)} per write", "check its disk, load and network").text
@@ -307,7 +308,7 @@ def _unsure(
     subject = f"{server(leader)} is leader"
     if follower is not None:
         subject = f"{server(follower)} follows the leader, {server(leader)}"
-    elif found.state == "unknown" and not _has_just_fallen_silent(facts, found.members):
+    elif found.state == "unknown" and not _has_just_fallen_silent(facts, found.members, leader):
         if facts.hosts:
             known = known._replace(remarks=(*known.remarks, *_asides(facts, findings, has_fault=False)))
         step = _unseen_followers(facts, found, leader, findings)
@@ -336,10 +337,10 @@ def _unsure(
     )
 
 
-def _has_just_fallen_silent(facts: ClusterFacts, members: Quorum) -> bool:
+def _has_just_fallen_silent(facts: ClusterFacts, members: Quorum, leader: ServerName) -> bool:
     """Whether all voters that are not seen to follow did so moments ago, so that a longer watch will show why."""
     is_silent = facts.write_doubt is not None and facts.write_doubt.kind in ("silent", "unheard")
-    is_silent = is_silent or any(map(recent_pause, facts.hosts))  # a paused server receives nothing
+    is_silent = is_silent or any(recent_pause(view) for view in facts.hosts if view.server == leader)
     return is_silent and bool(members.unseen) and all(map(facts.last_seen, members.unseen))
 
 
@@ -347,6 +348,9 @@ def _unseen_followers(facts: ClusterFacts, found: Health, leader: ServerName, fi
     """Say why some voters are not seen to follow the leader, and where to look next."""
     if note := next((finding for finding in findings if finding.kind == "translated_sources"), None):
         return Step(joined(", but ", (f"{server(leader)} is leader", note.summary)), note.action)
+    if any(view.server == leader and view.reads_late for view in facts.hosts):
+        fault = f"{server(leader)} is leader, but is too short of CPU time to show whether all voters respond"
+        return Step(fault, "check its CPU quota and the load of its host")
     name = facts.hosts[0].server if len(facts.hosts) == 1 else None
     if name is None or name not in found.members.unseen or facts.last_seen(name):
         return Step(_why_followers_are_unknown(facts, leader, found.members), capture_at(facts, found))

@@ -22,6 +22,8 @@ It is small, so that a path that loses large packets does not make a peer look h
 PROBE_WINDOW = 1189
 """The receive window in the SYN of a probe that tests the path MTU, and therefore has the usual segment size."""
 RECENT_SECONDS = 30
+BURDENED_PERCENT = 50
+"""A thread that runs, or waits for a CPU, this much of the time can explain a server's delays."""
 SATURATED_PERCENT = 80
 SLOW_WRITE_MS = 500
 """A host's disk is slow if its writes keep taking this long."""

@@ -12,12 +12,12 @@ from raft_dissect.commands.expectations import awaits_election, awaits_outage
 from raft_dissect.diagnosis.blocked import blocked_links
 from raft_dissect.results.condition import conditions
 from raft_dissect.values import Place
-from raft_dissect.values.host import PeerHistory, SnapshotTimes
+from raft_dissect.values.host import Load, PeerHistory, SnapshotTimes
 from tests.support.build.absences import refused, without_server_2
 from tests.support.build.client_scripts import A, timed
 from tests.support.build.heartbeats import beat
 from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, SECOND, THREE, host, inspected, write_inspected
-from tests.support.build.packets import START, Address
+from tests.support.build.packets import START, Address, Connection
 from tests.support.build.scripts import PORT, Script, address
 from tests.support.build.tcp_fields import sent_at
 from tests.support.build.transformations import by_time, numbered
@@ -57,6 +57,27 @@ def test_a_voter_that_keeps_hanging_degrades_the_cluster(tmp_path, starts, secon
 def test_a_leader_that_keeps_pausing_is_in_doubt(tmp_path, starts, code):
     done = _health(tmp_path, starts, 2, 65, followers=())
     assert (done.code, "its heartbeats paused for up to 2.5 s" in done.out) == (code, code == 12)
+
+
+def _late_responses():
+    """Server 2 responds to its heartbeats only every 2 s, to four at a time, while its host keeps sending ACKs."""
+    script = Script()
+    for time in range(0, 20_001, 500):
+        script.at(time).append(1, 2, 2, (1, 1)).append(1, 3, 2, (1, 1)).result(3, 1, 2, 1)
+        for _ in range(min(4, 1 + time) if time % 2000 == 0 else 0):
+            script.result(2, 1, 2, 1)
+    other = Connection(Address("10.0.0.1", 50_000), Address("10.0.0.2", 22))
+    return numbered(by_time([*script.packets(), *sent_at(*((ms, other.ack(0)) for ms in range(0, 20_000, 500)))]))
+
+
+@pytest.mark.parametrize(("waiting_percent", "code"), [(10, 10), (60, 12)])
+@pytest.mark.parametrize(
+    "packets", [_traffic(20, range(14, 20), (3,)).packets(), _late_responses()], ids=["silent", "stalling"]
+)
+def test_a_leader_that_is_short_of_cpu_time_blames_no_silent_follower(tmp_path, packets, waiting_percent, code):
+    facts = host(1, process=RUNNING._replace(load=Load(waiting_percent=waiting_percent)))
+    done = run("health", write_inspected(tmp_path, facts, packets, 20))
+    assert (done.code, "check its CPU quota" in done.out) == (code, code == 12)
 
 
 @pytest.mark.parametrize(("pause_ms", "code"), [(1300, 0), (1700, 12)])

@@ -10,6 +10,7 @@ from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Member, Place
 from raft_dissect.values.host import (
+    BURDENED_PERCENT,
     SATURATED_PERCENT,
     HostFacts,
     KernelCounters,
@@ -241,6 +242,11 @@ class HostView(NamedTuple):
         """Whether a thread of the local server has been waiting for a CPU most of the time."""
         load = self.facts.process and self.facts.process.load
         return load is not None and load.waiting_percent >= SATURATED_PERCENT
+
+    @property
+    def reads_late(self) -> bool:
+        """Whether the local server has lately been so short of CPU time that its healthy peers can seem silent."""
+        return any(found.load and found.load.waiting_percent >= BURDENED_PERCENT for found in self.recent_processes)
 
     @property
     def has_stopped_accepting(self) -> bool:

@@ -45,7 +45,8 @@ Attempt = Literal[
   trace or its host shows that it has exited; or its host shows that it is stopped or frozen.
 - `raft`: it sent other Raft messages; or it left requests without a response.
 - `observer answered`: other hosts reached the observer, so a response would have reached it too.
-- `observer unreachable`: its own host shows that no peer can connect to it, or that its paths to several are slow.
+- `observer unreachable`: its own host shows that no peer can connect to it, that its paths to several are slow, or
+  that it lacks the CPU time to read the responses.
 """
 
 

@@ -33,6 +33,8 @@ if TYPE_CHECKING:
     _Signs = Sequence[tuple[ServerName, LifeSigns]]
 
 _DIRECT = attempts("address refused", "port refused", "port reset", "process exited")
+_BY_KERNEL = STOPPED | {"host unanswered", "link unanswered"}
+"""The outcomes that do not depend on whether the observer's process gets to run."""
 _FROM_ACTIVITY = attempts("raft answered", "link unanswered")
 """A stream counts as active throughout a gap in the capture, so that a hung server would seem to be cut off."""
 _FROM_SILENCE = ("unanswered", "unacknowledged", "untaken", "unresolved")
@@ -193,6 +195,7 @@ class Observers:
         self._unreachable = {view.server for view in facts.hosts if is_unreachable(facts, view)}
         self._delayed = {view.server for view in facts.hosts if view.has_slow_link}
         """The inspected servers whose heartbeats may be so late that healthy followers request votes."""
+        self._late = {view.server for view in facts.hosts if view.reads_late}
         self._singled_out = {name for view in facts.hosts for name in singled_out(facts, view)}
         self._may_lead = {name for view in facts.hosts[:1] for name in may_lead_unseen(facts, view)}
         self._misled = {name for view in facts.hosts for name in view.misled}
@@ -259,15 +262,17 @@ class Observers:
         return last.time_ns if is_given_up else end_ns + 1
 
     def _by_its_host(self, episode: Episode) -> Episode | None:
-        """Judge the observer of an ongoing silence by its host or its traced process; None if neither decides."""
+        """Judge the observer of a silence by its host or its traced process; None if neither decides."""
         name = episode.server
+        if self._late - {name} and episode.evidence == "silence" and not episode.attempts & _BY_KERNEL:
+            return _with_faulty_observer(episode)
         if episode.ended is not None or episode.attempts & STOPPED:
             return None
         if any(view.server == name and view.is_loop_blocked and view.place >= episode.begun for view in self._hosts):
             return episode._replace(evidence="silence").observing("process unanswered", "observer answered")
         at_fault = self._unreachable | self._delayed if episode.evidence == "campaign" else self._unreachable
         if at_fault - {name} or (name not in self._outages and self._has_exited(episode)):
-            return episode._replace(attempts=episode.attempts - {"observer answered"} | {"observer unreachable"})
+            return _with_faulty_observer(episode)
         if name in self._singled_out and not any(name in found.servers for found in self._rebound):
             shown = "silence" if episode.evidence == "isolated" else episode.evidence
             return episode._replace(evidence=shown).observing("observer answered")
@@ -521,6 +526,10 @@ class Observers:
             for host, listener, sent in evidence.requests_from_undialled()
             if listener != evidence.vantage and (last := sent.last_until(evidence.end.time_ns))
         ]
+
+
+def _with_faulty_observer(episode: Episode) -> Episode:
+    return episode._replace(attempts=episode.attempts - {"observer answered"} | {"observer unreachable"})
 
 
 def reconnected_ns(begun: Place, evidence: Evidence) -> int:
