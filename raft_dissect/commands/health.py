@@ -60,6 +60,8 @@ _MAX_SECONDS = 12.0
 """Covers two dqlite election timeouts, and enough heartbeats to recognize their pattern in TLS traffic."""
 _DOUBT_SECONDS = 45.0
 """The maximum while writes look slow or fail. An idle LXD writes every 10 s, and four slow writes prove a fault."""
+_SETTLING_NS = 3_000_000_000
+"""A doubt prolongs the watch for this long after it has vanished. One about a pending request returns with the next."""
 _PROBING_SECONDS = 11.5
 """With `--probe`, the watch ends this long after the start of the program, which must answer within 15 s."""
 _DRAIN_SECONDS = 1.0
@@ -332,7 +334,7 @@ def _watch(
 
     builder = ReportBuilder()
     begun = time.monotonic()
-    batches = dissection.beats(_POLL_NS)
+    batches, settled_ns = dissection.beats(_POLL_NS), 0
     for batch, tick_ns in batches:
         builder.feed(batch)
         passed = time.monotonic() - begun
@@ -343,9 +345,10 @@ def _watch(
         report = builder.report(dissection, tick_ns)
         found = _conditions(report, options)
         is_awaiting = not (options.local or options.probe) and needs_long_watch(report, found)
-        is_prolonged = is_awaiting or any(condition.has_doubts for condition in found)
-        is_late = passed >= (stop.in_doubt if is_prolonged else stop.most)
-        is_conclusive = _is_conclusive(report, found, stop, options, detected)
+        settled_ns = tick_ns + _SETTLING_NS if any(condition.has_doubts for condition in found) else settled_ns
+        is_unsettled = tick_ns < settled_ns and all(condition.state in ("healthy", "unknown") for condition in found)
+        is_late = passed >= (stop.in_doubt if is_awaiting or tick_ns < settled_ns else stop.most)
+        is_conclusive = not is_unsettled and _is_conclusive(report, found, stop, options, detected)
         if is_late or (is_conclusive and not _is_pending(dissection, options, detected)):
             is_blind = all(each.state == "unknown" and each.leader is None for each in found)
             # A recording gets the buffered packets too, and must give the same verdict.

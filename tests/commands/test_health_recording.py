@@ -5,10 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.commands import health
 from raft_dissect.dissection import Dissection
 from raft_dissect.results.condition import conditions
-from tests.support.build.hosts import LEADING, RUNNING, SECOND, THREE, host, write_inspected
+from tests.support.build.hosts import LEADING, RUNNING, SECOND, THREE, host, inspected, write_inspected
 from tests.support.build.packets import START
 from tests.support.build.scripts import address
 from tests.support.paths import SITUATIONS
@@ -26,6 +27,18 @@ def test_packets_that_are_still_buffered_count_if_they_are_saved(monkeypatch, wr
     stop, capture = health._StopRule(0, inf, inf, ("healthy",)), SimpleNamespace(stop=lambda: None)
     report = health._watch(Dissection(SITUATIONS / "handover.pcap"), capture, stop, _options(write), None)
     assert conditions(report)[0].state == state
+
+
+def test_a_doubt_must_stay_away_for_seconds_before_the_cluster_counts_as_healthy(tmp_path):
+    """The server leaves a connection waiting until the inspection at 3.5 s."""
+    items = [inspected(host(1, process=RUNNING._replace(listen_queue=1))), inspected(host(1), 3.5), *LEADING]
+    path = tmp_path / "check.pcapng"
+    path.write_bytes(b"".join(pcapng_file(sorted(items, key=lambda item: getattr(item, "place", item).time_ns), 1)))
+    options = _options()
+    options.wait = 60
+    report = health._watch(Dissection(path), None, health._StopRule(0, inf, inf, ("healthy",)), options, None)
+    assert conditions(report)[0].state == "healthy"
+    assert 5.5 * SECOND < report.all_clusters[0].end.time_ns - START < 7 * SECOND
 
 
 @pytest.mark.parametrize(("peers", "is_prolonged"), [((2, 3), True), ((2, 3, 4), False)])
