@@ -362,7 +362,7 @@ class ClientActivity:
                 self._sent_statement(connection, head.place)
             elif record.size >= _ENTRY_RECORD and _is_established(record):
                 if (host := connection.client.host) not in self.large:
-                    put(self.large, host, Activity(), MAX_SERVERS)
+                    put(self.large, host, Activity(), _MAX_CONNECTIONS)
                 self.large[host].note(*record.place)
 
     def time_requests(self, records: Sequence[TlsRecord]) -> None:

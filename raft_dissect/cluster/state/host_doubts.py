@@ -85,7 +85,7 @@ def _single_wait(leadership: Leadership, facts: ClusterFacts, evidence: Evidence
 def _statement_waits(leader: ServerName, evidence: Evidence) -> list[Period]:
     """Return the long waits for a leader's statements, unless the capture may have dropped the response.
 
-    Even at the leader, a connection that is older than the check stays encrypted until it has carried several.
+    Even at the leader, a connection that is older than the check is readable only after a whole statement.
     """
     waits = (wait for name, clients in evidence.clients if name == leader for wait in clients.all_waits())
     ends = ((wait.request.place, wait.answered or wait.closed or evidence.end) for wait in waits if wait.is_execution)
