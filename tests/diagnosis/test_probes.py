@@ -4,10 +4,10 @@ import pytest
 
 from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.values import Member
-from raft_dissect.values.host import Probe
+from raft_dissect.values.host import Load, Probe
 from tests.support.build.absences import refused, without_server_2
 from tests.support.build.heartbeats import beat
-from tests.support.build.hosts import FOLLOWING, LEADING, THREE, address, host, inspected
+from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, THREE, address, host, inspected
 from tests.support.build.scripts import Script, command
 from tests.support.build.tcp_fields import sent_at
 from tests.support.build.transformations import by_time, numbered
@@ -112,14 +112,24 @@ def test_a_stopped_server_is_told_if_its_port_is_in_use(health, outcome, is_take
     assert ("another program listens at its address: run `ss -tlnp`" in line) == is_taken
 
 
-def test_a_voter_that_is_repeatedly_slow_is_named(health):
+def _slow_voter():
+    """Server 3 acknowledges each of three entries after 800 ms."""
     script = Script()
     for index in range(1, 4):
         script.at(1000 * index).append(1, 2, 2, (2, index), command(2)).append(1, 3, 2, (2, index), command(2))
         script.result(2, 1, 2, index + 1).at(1000 * index + 800).result(3, 1, 2, index + 1)
         for follower in (2, 3):
             script.append(1, follower, 2, (2, index + 1)).result(follower, 1, 2, index + 1)
-    line = health(host(1, THREE, {}), script.packets(), 4)
+    return script.packets()
+
+
+def test_a_leader_that_is_short_of_cpu_time_calls_no_voter_slow(health):
+    starved = RUNNING._replace(load=Load(waiting_percent=60))
+    assert "per write" not in health(host(1, THREE, {}, process=starved), _slow_voter(), 4)
+
+
+def test_a_voter_that_is_repeatedly_slow_is_named(health):
+    line = health(host(1, THREE, {}), _slow_voter(), 4)
     milliseconds = line.partition("server node3 takes ")[2].partition(" ms per write: check its disk")[0]
     assert float(milliseconds) == pytest.approx(800, abs=10)
 
