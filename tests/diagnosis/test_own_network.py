@@ -365,3 +365,9 @@ def test_a_leader_that_resumes_its_requests_after_being_unplugged_was_not_up_in_
     events = run("events", str(TEST_DATA / "reported/unplugged-leader-returns.pcap.xz")).out
     assert "Server 10.77.0.1 was unreachable" in events
     assert "although its host was up" not in events
+
+
+def test_an_error_that_the_kernel_reports_after_the_link_is_back_shows_no_blocked_link():
+    """The leader is unplugged for 19 s. Its last attempt to reach a spare fails 1 ms after that spare's first ACK."""
+    report = run("report", str(TEST_DATA / "reported/late-unreachable-error.pcapng.xz")).out
+    assert ("explain peers_down" in report, "lost_one_way" in report) == (True, False)
