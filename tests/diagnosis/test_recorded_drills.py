@@ -149,3 +149,10 @@ def test_the_tls_proxy_of_a_blocked_leader_does_not_end_its_hang(seed, view, sec
 def test_a_moved_server_that_sees_one_peer_claims_no_lost_quorum():
     """The capture may be from either of the two. Server 3 leads throughout."""
     assert "no_leader" not in [event.get("kind") for event in diagnosed(48831, "at1.wire.late").events]
+
+
+def test_an_only_voter_that_is_back_needs_no_election():
+    """At the stand-by of two LXD members, which restart one after the other. The voter is down for 4 s."""
+    stem = TEST_DATA / "reported" / "sole-voter-restarted"
+    report = run("report", "--members", f"{stem}.csv", f"{stem}.pcapng.xz").out
+    assert ("node2 restarted" in report, "No leader for" in report) == (True, False)

@@ -125,11 +125,13 @@ class _Periods:
         """Yield the last moment of each loss of quorum in a period, which decides about the whole period.
 
         An ongoing period counts only while the voters have not had the time to elect a leader that would be visible.
+        An only voter needs no time, and may lead without sending anything.
         """
         is_open = gap.ended_by == "capture_end"
         if doubt in ("unseen_leader", "unreadable") or (is_open and doubt not in (None, "one_place")):
             return
-        since_ns = gap.last.time_ns - self._facts.timing.election_ns if is_open else 0
+        is_alone = is_open and len(quorum(self._facts, gap.last).voters) == 1
+        since_ns = gap.last.time_ns - (0 if is_alone else self._facts.timing.election_ns) if is_open else 0
         for first, ended, _ in self._shortages:
             last_ns = min(gap.last, ended or gap.last).time_ns
             if last_ns >= max(since_ns, max(gap.first, first).time_ns + thresholds.TOGETHER_NS):
