@@ -345,9 +345,12 @@ def _watch(
         report = builder.report(dissection, tick_ns)
         found = _conditions(report, options)
         is_awaiting = not (options.local or options.probe) and needs_long_watch(report, found)
-        settled_ns = tick_ns + _SETTLING_NS if any(condition.has_doubts for condition in found) else settled_ns
+        has_doubts = any(condition.has_doubts for condition in found)
+        settled_ns = tick_ns + _SETTLING_NS if has_doubts else settled_ns
         is_unsettled = tick_ns < settled_ns and all(condition.state in ("healthy", "unknown") for condition in found)
         is_late = passed >= (stop.in_doubt if is_awaiting or tick_ns < settled_ns else stop.most)
+        # A long watch ends on a doubt that has no time left to settle, rather than in a moment without it.
+        is_late |= has_doubts and stop.most < stop.in_doubt - _SETTLING_NS / 1e9 <= passed
         is_conclusive = not is_unsettled and _is_conclusive(report, found, stop, options, detected)
         if is_late or (is_conclusive and not _is_pending(dissection, options, detected)):
             is_blind = all(each.state == "unknown" and each.leader is None for each in found)

@@ -1,5 +1,6 @@
 """When the live `health` stops, and which packets it judges. A file stands for the capture."""
 
+from itertools import chain, repeat
 from math import inf
 from types import SimpleNamespace
 
@@ -29,14 +30,30 @@ def test_packets_that_are_still_buffered_count_if_they_are_saved(monkeypatch, wr
     assert conditions(report)[0].state == state
 
 
-def test_a_doubt_must_stay_away_for_seconds_before_the_cluster_counts_as_healthy(tmp_path):
+def _with_brief_doubt(folder):
     """The server leaves a connection waiting until the inspection at 3.5 s."""
     items = [inspected(host(1, process=RUNNING._replace(listen_queue=1))), inspected(host(1), 3.5), *LEADING]
-    path = tmp_path / "check.pcapng"
+    path = folder / "check.pcapng"
     path.write_bytes(b"".join(pcapng_file(sorted(items, key=lambda item: getattr(item, "place", item).time_ns), 1)))
+    return Dissection(path)
+
+
+def test_a_watch_does_not_end_just_after_a_doubt_that_could_return(tmp_path, monkeypatch):
+    """The clock shows 44 s of at most 45 until the doubt has vanished, and then the time is up."""
+    clock = chain([0], repeat(44, 8), repeat(45))
+    monkeypatch.setattr(health, "time", SimpleNamespace(monotonic=lambda: next(clock)))
+    report = health._watch(
+        _with_brief_doubt(tmp_path), None, health._StopRule(4, 12, 45, ("healthy",)), _options(), None
+    )
+    assert conditions(report)[0].has_doubts
+
+
+def test_a_doubt_must_stay_away_for_seconds_before_the_cluster_counts_as_healthy(tmp_path):
     options = _options()
     options.wait = 60
-    report = health._watch(Dissection(path), None, health._StopRule(0, inf, inf, ("healthy",)), options, None)
+    report = health._watch(
+        _with_brief_doubt(tmp_path), None, health._StopRule(0, inf, inf, ("healthy",)), options, None
+    )
     assert conditions(report)[0].state == "healthy"
     assert 5.5 * SECOND < report.all_clusters[0].end.time_ns - START < 7 * SECOND
 
