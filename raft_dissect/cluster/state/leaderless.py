@@ -125,17 +125,19 @@ class _Periods:
         """Yield the last moment of each loss of quorum in a period, which decides about the whole period.
 
         An ongoing period counts only while the voters have not had the time to elect a leader that would be visible.
-        An only voter needs no time, and may lead without sending anything.
         """
         is_open = gap.ended_by == "capture_end"
         if doubt in ("unseen_leader", "unreadable") or (is_open and doubt not in (None, "one_place")):
             return
-        is_alone = is_open and len(quorum(self._facts, gap.last).voters) == 1
-        since_ns = gap.last.time_ns - (0 if is_alone else self._facts.timing.election_ns) if is_open else 0
+        since_ns = gap.last.time_ns - self._election_ns(gap) if is_open else 0
         for first, ended, _ in self._shortages:
             last_ns = min(gap.last, ended or gap.last).time_ns
             if last_ns >= max(since_ns, max(gap.first, first).time_ns + thresholds.TOGETHER_NS):
                 yield Place(last_ns - 1, 0)
+
+    def _election_ns(self, gap: Leaderless) -> int:
+        """Return how long an election may take at the end of a period. An only voter elects itself at once."""
+        return 0 if len(quorum(self._facts, gap.last).voters) == 1 else self._facts.timing.election_ns
 
     def _is_observed(self, gap: Leaderless) -> bool:
         """Whether the observer would have seen a leader: it was running and reachable, or other servers campaigned."""
