@@ -6,7 +6,7 @@ import json
 import time
 from contextlib import ExitStack, closing, suppress
 from copy import copy
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from raft_dissect.capture.errors import ProcessGoneError
 from raft_dissect.commands.arguments import add_command, add_json
@@ -29,14 +29,14 @@ from raft_dissect.commands.referral import (
     with_wait_hint,
     with_write_hint,
 )
+from raft_dissect.commands.watch_limits import limits_for, probing_seconds
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
 
     from raft_dissect.capture.capturing import Capturing
     from raft_dissect.capture.detection import Sources
-    from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.commands.arguments import Commands
     from raft_dissect.commands.local_member import LocalMember
     from raft_dissect.dissection import Dissection
@@ -44,28 +44,12 @@ if TYPE_CHECKING:
     from raft_dissect.report import Report
     from raft_dissect.report.names import ServerNames
     from raft_dissect.report.times import Clock
-    from raft_dissect.results.builder import ReportBuilder
     from raft_dissect.results.condition import Condition
     from raft_dissect.values import MemberList
-    from raft_dissect.values.batches import MessageBatch
 
 _EPILOG = """\
 Without FILE, -i or --process, the local server is detected. FILE is a pcap or pcapng file. IFACE is an interface
 name, a shell pattern such as 'veth*', or any. With several clusters, the worst one decides the exit code."""
-_POLL_NS = 1_000_000_000
-"""Interval between evaluations of a live capture."""
-_MIN_SECONDS = 4.0
-"""The minimum capture time: enough for several heartbeats, and for a connection attempt to each missing server."""
-_MAX_SECONDS = 12.0
-"""Covers two dqlite election timeouts, and enough heartbeats to recognize their pattern in TLS traffic."""
-_DOUBT_SECONDS = 45.0
-"""The maximum while writes look slow or fail. An idle LXD writes every 10 s, and four slow writes prove a fault."""
-_SETTLING_NS = 3_000_000_000
-"""A doubt prolongs the watch for this long after it has vanished. One about a pending request returns with the next."""
-_PROBING_SECONDS = 11.5
-"""With `--probe`, the watch ends this long after the start of the program, which must answer within 15 s."""
-_DRAIN_SECONDS = 1.0
-"""The rest of the time for `--probe`. It serves either to resolve a doubt or to read late packets."""
 _DISK_SECONDS = 5.0
 """The part of the watch for the check of a stopped server's directory. The probes follow it."""
 _MAX_START_SECONDS = 5.0
@@ -73,33 +57,14 @@ _MAX_START_SECONDS = 5.0
 _ATTEMPTS = 3
 _WAIT_SECONDS = 300.0
 _OF_HOST = ("--local", "--probe", "--write", "--data-dir")
-_HISTORY_NS = 600_000_000_000
-"""How much history `--wait` retains."""
 _IMPORTED_LATER = (
     "raft_dissect.capture.writer",
-    "raft_dissect.commands.expectations",
     "raft_dissect.commands.run",
     "raft_dissect.live.recording",
-    "raft_dissect.results.local",
-    "raft_dissect.results.builder",
-    "raft_dissect.results.condition",
-    "raft_dissect.report.health",
     "raft_dissect.report.nagios",
     "raft_dissect.report.names",
 )
 """Modules that are normally imported lazily. They are preloaded, because dropping root may make them unreadable."""
-
-
-class _StopRule(NamedTuple):
-    """The conditions for stopping a live capture."""
-
-    least: float
-    most: float
-    """The maximum capture duration in seconds. It takes precedence over `least`, the minimum."""
-    in_doubt: float
-    """Replaces `most` while the state is in doubt, or `needs_long_watch` applies."""
-    states: tuple[HealthState, ...]
-    """The health states that end the capture once `least` seconds have elapsed."""
 
 
 def add(commands: Commands) -> None:
@@ -229,6 +194,8 @@ def _capture(options: argparse.Namespace) -> int:
         capture.skip_bulk(options.port or ())
         key_log = open_key_log(options)
         import_all(_IMPORTED_LATER)
+        from raft_dissect.commands.watch import Watch, requested_conditions  # slow, so only once the capture runs
+
         drop_privileges(options.user, is_loaded=True)
         recording = _recording(options, capture, stack)
         dissection = Dissection(
@@ -241,13 +208,14 @@ def _capture(options: argparse.Namespace) -> int:
             members=members if options.members else None,
         )
         dissection.observations.supplied_members = members  # until an inspection supplies a better list
-        stop = _stop_rule(options, begun, is_idle=is_idle)
-        report = _watch(dissection, capture, stop, options, detected)
+        limits = limits_for(options, begun, is_idle=is_idle)
+        watch = Watch(dissection, limits, options, detected)
+        report = watch.run(capture)
         # The capture also runs while the program is still starting, so it may be long enough after all.
-        is_short = max(stop.most, inspected_seconds(report)) < stop.least
-        is_cut_short = is_short or _is_pending(dissection, options, detected)
+        is_short = max(limits.most, inspected_seconds(report)) < limits.least
+        is_cut_short = is_short or watch.is_pending
         is_unexplained = not (report.clusters or any(facts.hosts for facts in report.all_clusters))
-        if not options.quiet and is_unexplained and _conditions(report, options)[0].state == "unknown":
+        if not options.quiet and is_unexplained and requested_conditions(report, options)[0].state == "unknown":
             warn_of_silence(capture)
     for problem in (*recording.problems, *(_unprobed(dissection) if options.probe else ())):
         complain(problem)
@@ -276,7 +244,7 @@ def _open(
     watch = stack.enter_context(HostWatch(target, options.user, probes=options.probe))  # before any thread starts
     is_idle = local is None or stopped is not None
     capture = stack.enter_context(IdleCapture() if is_idle else open_source(options, detected, clients=True))
-    patience = _probing_seconds(begun) if is_limited else None
+    patience = probing_seconds(begun) if is_limited else None
     facts = watch.wait(patience if is_idle else 0)
     return InspectedCapture(capture, facts, lambda: watch.wait(0))
 
@@ -301,110 +269,6 @@ def _recording(options: argparse.Namespace, capture: Capturing, stack: ExitStack
     return stack.enter_context(closing(Recording(capture, writer)))
 
 
-def _probing_seconds(begun: float) -> float:
-    """Return the time that is left to watch. A host that is slow to start the program is also slow to end it."""
-    passed = time.monotonic() - begun
-    return max(_PROBING_SECONDS - passed - passed / 4, 0)
-
-
-def _stop_rule(options: argparse.Namespace, begun: float, *, is_idle: bool) -> _StopRule:
-    """`begun` is the start of the program in monotonic seconds. Setting up takes seconds on an overloaded host."""
-    if is_idle:  # only the probes take time
-        most = _PROBING_SECONDS if options.seconds or options.wait else _probing_seconds(begun)
-        return _StopRule(0, most, most, ("healthy", "degraded", "no_leader", "unknown"))
-    if options.seconds:
-        return _StopRule(options.seconds, options.seconds, options.seconds, ())
-    if options.wait:
-        least = min(_MIN_SECONDS, options.wait)
-        most = max(begun + options.wait - time.monotonic(), least)
-        return _StopRule(least, most, most, ("healthy",))
-    if options.probe:
-        most = _probing_seconds(begun)
-        return _StopRule(_MIN_SECONDS, most, most + _DRAIN_SECONDS, ("healthy", "degraded", "no_leader"))
-    in_doubt = _MAX_SECONDS if options.nagios else _DOUBT_SECONDS  # an agent kills a plugin that exceeds its timeout
-    return _StopRule(_MIN_SECONDS, _MAX_SECONDS, in_doubt, ("healthy", "degraded", "no_leader"))
-
-
-def _watch(
-    dissection: Dissection, capture: Capturing, stop: _StopRule, options: argparse.Namespace, detected: Sources | None
-) -> Report:
-    """Capture until the state is conclusive or the time is up, and return the report."""
-    from raft_dissect.commands.expectations import needs_long_watch
-    from raft_dissect.results.builder import ReportBuilder
-
-    builder = ReportBuilder()
-    begun = time.monotonic()
-    batches, settled_ns = dissection.beats(_POLL_NS), 0
-    for batch, tick_ns in batches:
-        builder.feed(batch)
-        passed = time.monotonic() - begun
-        if tick_ns is None and passed >= stop.in_doubt + _POLL_NS / 1e9:  # the analysis lags behind the capture
-            break
-        if tick_ns is None or passed < min(stop.least, stop.most):
-            continue
-        report = builder.report(dissection, tick_ns)
-        found = _conditions(report, options)
-        is_awaiting = not (options.local or options.probe) and needs_long_watch(report, found)
-        has_doubts = any(condition.has_doubts for condition in found)
-        settled_ns = tick_ns + _SETTLING_NS if has_doubts else settled_ns
-        is_unsettled = tick_ns < settled_ns and all(condition.state in ("healthy", "unknown") for condition in found)
-        is_late = passed >= (stop.in_doubt if is_awaiting or tick_ns < settled_ns else stop.most)
-        # A long watch ends on a doubt that has no time left to settle, rather than in a moment without it.
-        is_late |= has_doubts and stop.most < stop.in_doubt - _SETTLING_NS / 1e9 <= passed
-        is_conclusive = not is_unsettled and _is_conclusive(report, found, stop, options, detected)
-        if is_late or (is_conclusive and not _is_pending(dissection, options, detected)):
-            is_blind = all(each.state == "unknown" and each.leader is None for each in found)
-            # A recording gets the buffered packets too, and must give the same verdict.
-            if options.write is None and not (is_late and options.probe and is_blind):
-                return report
-            _drain(capture, batches, builder)
-            break
-        builder.forget(tick_ns - _HISTORY_NS, dissection)
-    return builder.report(dissection)
-
-
-def _is_conclusive(
-    report: Report, found: tuple[Condition, ...], stop: _StopRule, options: argparse.Namespace, detected: Sources | None
-) -> bool:
-    """Whether a longer watch would add nothing to the conditions."""
-    from raft_dissect.commands.expectations import needs_more_time, sees_all_it_can
-    from raft_dissect.report.health import worst
-
-    if options.seconds or options.wait or options.local or any(condition.has_doubts for condition in found):
-        return worst(found) in stop.states
-    if needs_more_time(report, found, is_hurried=options.nagios):
-        return False
-    return worst(found) in stop.states or sees_all_it_can(report, found, detected, needs_write=options.probe)
-
-
-def _drain(capture: Capturing, batches: Iterator[tuple[MessageBatch, int | None]], builder: ReportBuilder) -> None:
-    """Analyze the packets that are still buffered. The end of the capture also concludes the unanswered SYNs."""
-    capture.stop()
-    deadline = time.monotonic() + _DRAIN_SECONDS
-    for batch, _ in batches:
-        builder.feed(batch)
-        if time.monotonic() > deadline:
-            return
-
-
-def _is_pending(dissection: Dissection, options: argparse.Namespace, detected: Sources | None) -> bool:
-    """Whether the first inspection or the first probes are still to come."""
-    inspected = [inspection.facts for inspection in dissection.inspections.values()]
-    is_probing = options.probe and any(facts.members and facts.probes is None for facts in inspected)
-    return bool(is_probing or ((options.probe or detected is not None) and not inspected))
-
-
-def _conditions(report: Report, options: argparse.Namespace) -> tuple[Condition, ...]:
-    from raft_dissect.results.condition import conditions
-
-    found = conditions(report, options.port or (), options.servers)
-    if options.local:
-        from raft_dissect.results.local import local_condition
-
-        return (local_condition(report, found),)
-    return found
-
-
 def _print(
     report: Report,
     options: argparse.Namespace,
@@ -414,9 +278,10 @@ def _print(
     is_cut_short: bool = False,
 ) -> int:
     """Print the health of the clusters, and return the corresponding exit code."""
+    from raft_dissect.commands.watch import requested_conditions
     from raft_dissect.report.names import names_in
 
-    found = _conditions(report, options)
+    found = requested_conditions(report, options)
     if not (options.files or options.seconds or options.wait):
         found = with_wait_hint(found, is_cut_short=is_cut_short and options.probe)
     if detected is not None and not options.local:

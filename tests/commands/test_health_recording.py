@@ -7,7 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from raft_dissect.capture.encoding import pcapng_file
-from raft_dissect.commands import health
+from raft_dissect.commands import watch
+from raft_dissect.commands.watch_limits import Limits
 from raft_dissect.dissection import Dissection
 from raft_dissect.results.condition import conditions
 from tests.support.build.hosts import LEADING, RUNNING, SECOND, THREE, host, inspected, write_inspected
@@ -24,9 +25,9 @@ def _options(write=None):
 @pytest.mark.parametrize(("write", "state"), [(None, "healthy"), ("saved.pcapng", "degraded")])
 def test_packets_that_are_still_buffered_count_if_they_are_saved(monkeypatch, write, state):
     """The rest of the file stands for the buffer. A server stops in it, after the cluster was found healthy."""
-    monkeypatch.setattr(health, "_DRAIN_SECONDS", inf)
-    stop, capture = health._StopRule(0, inf, inf, ("healthy",)), SimpleNamespace(stop=lambda: None)
-    report = health._watch(Dissection(SITUATIONS / "handover.pcap"), capture, stop, _options(write), None)
+    monkeypatch.setattr(watch, "DRAIN_SECONDS", inf)
+    stop, capture = Limits(0, inf, inf, ("healthy",)), SimpleNamespace(stop=lambda: None)
+    report = watch.Watch(Dissection(SITUATIONS / "handover.pcap"), stop, _options(write), None).run(capture)
     assert conditions(report)[0].state == state
 
 
@@ -41,19 +42,15 @@ def _with_brief_doubt(folder):
 def test_a_watch_does_not_end_just_after_a_doubt_that_could_return(tmp_path, monkeypatch):
     """The clock shows 44 s of at most 45 until the doubt has vanished, and then the time is up."""
     clock = chain([0], repeat(44, 8), repeat(45))
-    monkeypatch.setattr(health, "time", SimpleNamespace(monotonic=lambda: next(clock)))
-    report = health._watch(
-        _with_brief_doubt(tmp_path), None, health._StopRule(4, 12, 45, ("healthy",)), _options(), None
-    )
+    monkeypatch.setattr(watch, "time", SimpleNamespace(monotonic=lambda: next(clock)))
+    report = watch.Watch(_with_brief_doubt(tmp_path), Limits(4, 12, 45, ("healthy",)), _options(), None).run(None)
     assert conditions(report)[0].has_doubts
 
 
 def test_a_doubt_must_stay_away_for_seconds_before_the_cluster_counts_as_healthy(tmp_path):
     options = _options()
     options.wait = 60
-    report = health._watch(
-        _with_brief_doubt(tmp_path), None, health._StopRule(0, inf, inf, ("healthy",)), options, None
-    )
+    report = watch.Watch(_with_brief_doubt(tmp_path), Limits(0, inf, inf, ("healthy",)), options, None).run(None)
     assert conditions(report)[0].state == "healthy"
     assert 5.5 * SECOND < report.all_clusters[0].end.time_ns - START < 7 * SECOND
 
@@ -62,5 +59,5 @@ def test_a_doubt_must_stay_away_for_seconds_before_the_cluster_counts_as_healthy
 def test_the_usual_time_limit_does_not_end_the_wait_for_an_unconnected_spare(tmp_path, peers, is_prolonged):
     facts = host(1, (*THREE, "spare"), process=RUNNING._replace(peers=tuple(map(address, peers))))
     dissection = Dissection(write_inspected(tmp_path, facts, LEADING))
-    report = health._watch(dissection, None, health._StopRule(0, 0, inf, ("healthy",)), _options(), None)
+    report = watch.Watch(dissection, Limits(0, 0, inf, ("healthy",)), _options(), None).run(None)
     assert (report.all_clusters[0].end.time_ns - START > 5 * SECOND) == is_prolonged
