@@ -48,6 +48,8 @@ class Watch:
         self._builder = ReportBuilder()
         self._settled_ns = 0
         """When the latest doubt will have stayed away for long enough, in capture time."""
+        self._doubted: Report | None = None
+        """The last report with that doubt."""
 
     def run(self, capture: Capturing) -> Report:
         """Return the report on which the verdict rests."""
@@ -63,13 +65,14 @@ class Watch:
             report = builder.report(self._dissection, tick_ns)
             found = requested_conditions(report, self._options)
             if any(condition.has_doubts for condition in found):
-                self._settled_ns = tick_ns + _SETTLING_NS
+                self._settled_ns, self._doubted = tick_ns + _SETTLING_NS, report
             is_late = self._is_late(report, found, tick_ns, passed)
             if is_late or self._is_conclusive(report, found, tick_ns):
                 is_blind = all(each.state == "unknown" and each.leader is None for each in found)
                 # A recording gets the buffered packets too, and must give the same verdict.
                 if self._options.write is None and not (is_late and self._options.probe and is_blind):
-                    return report
+                    is_premature = tick_ns < self._settled_ns and worst(found) == "healthy"
+                    return self._doubted if is_premature and self._doubted is not None else report
                 self._drain(capture, batches)
                 break
             builder.forget(tick_ns - _HISTORY_NS, self._dissection)
@@ -84,7 +87,7 @@ class Watch:
 
     def _is_late(self, report: Report, found: tuple[Condition, ...], tick_ns: int, passed: float) -> bool:
         limits, options = self._limits, self._options
-        # A long watch ends on a doubt that has no time left to settle, rather than in a moment without it.
+        # A long watch ends on a doubt that has no time left to settle, so that its recording ends on it too.
         if any(each.has_doubts for each in found) and limits.most < limits.in_doubt - _SETTLING_NS / 1e9 <= passed:
             return True
         is_awaiting = not (options.local or options.probe) and needs_long_watch(report, found)

@@ -61,3 +61,12 @@ def test_the_usual_time_limit_does_not_end_the_wait_for_an_unconnected_spare(tmp
     dissection = Dissection(write_inspected(tmp_path, facts, LEADING))
     report = watch.Watch(dissection, Limits(0, 0, inf, ("healthy",)), _options(), None).run(None)
     assert (report.all_clusters[0].end.time_ns - START > 5 * SECOND) == is_prolonged
+
+
+@pytest.mark.parametrize(("ticks", "has_doubts"), [(8, True), (14, False)])
+def test_a_short_time_limit_does_not_turn_a_recent_doubt_into_healthy(tmp_path, monkeypatch, ticks, has_doubts):
+    """The limits are those of `--nagios`. The time is up either just after the doubt has vanished, or seconds later."""
+    clock = chain([0], repeat(11, ticks), repeat(12))
+    monkeypatch.setattr(watch, "time", SimpleNamespace(monotonic=lambda: next(clock)))
+    report = watch.Watch(_with_brief_doubt(tmp_path), Limits(4, 12, 12, ()), _options(), None).run(None)
+    assert conditions(report)[0].has_doubts == has_doubts
