@@ -96,14 +96,15 @@ def awaits_spare(report: Report, conditions: tuple[Condition, ...]) -> bool:
 def awaits_voter(report: Report, conditions: tuple[Condition, ...]) -> bool:
     """Whether the leader's next attempts will show why a voter has no connection, whatever other fault is known.
 
-    Those attempts are seconds apart while others, to an unreachable member, are waiting for their timeout.
+    Those attempts are seconds apart while others, to an unreachable member, are waiting for their timeout. The same
+    holds for the retransmissions on a connection that is stuck.
     """
     return any(
         name in found.members.unseen
         for found, facts in zip(conditions, report.all_clusters, strict=False)
         for view in facts.hosts
         if found.members and view.server == found.leader
-        for name, _ in view.unconnected
+        for name in (*dict(view.unconnected), *view.unacknowledging)
     )
 
 

@@ -60,6 +60,20 @@ def test_the_fault_of_a_standby_does_not_end_the_watch_while_a_voter_is_unexplai
     assert (found.state, needs_long_watch(report, (found,))) == ("degraded", True)
 
 
+def test_a_voter_is_missing_if_the_leaders_kernel_keeps_retransmitting_to_it():
+    """The follower's link went down 3 s before the check, whose trace cannot be matched to the retransmissions."""
+    line = run("health", str(TEST_DATA / "services/follower-just-unplugged.pcapng.xz")).out
+    assert line.startswith("degraded: server 10.77.0.3 is leader (term 1); 2/3 voters up")
+    assert "server 10.77.0.2 is unresponsive" in line
+
+
+def test_an_offline_mark_does_not_end_the_watch_while_the_connection_to_that_voter_is_stuck():
+    """LXD with three members. The link between the leader and one follower has been blocked for half a minute."""
+    report = analyze(TEST_DATA / "services/marked-and-stuck.pcapng.xz")
+    (found,) = conditions(report)
+    assert (found.state, needs_long_watch(report, (found,))) == ("degraded", True)
+
+
 def test_an_only_voter_without_any_connection_is_not_healthy():
     """go-dqlite with two members. The voter has been in the wrong VLAN for 40 s, and all writes at the spare fail."""
     done = run("health", str(TEST_DATA / "services/only-voter-cut-off.pcapng.xz"))

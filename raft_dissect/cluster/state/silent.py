@@ -446,8 +446,9 @@ class _Server:
         first = evidence.raft_from(leadership.leader, name).first_from(leadership.first.time_ns)
         if first is None or self._may_have_responded(leadership.leader, first):
             return
-        would_show = self._response_would_show(leadership.leader, is_unfiltered=evidence.is_traced(name))
-        if not would_show:
+        # The leader's kernel may show that the silence is real, and no artefact of a filtered capture.
+        is_stuck = any(view.server == leadership.leader and name in view.unacknowledging for view in self._facts.hosts)
+        if not self._response_would_show(leadership.leader, is_unfiltered=is_stuck or evidence.is_traced(name)):
             return
         until = self._connected_until(leadership.leader) or first
         is_watched = self._end.time_ns - until.time_ns <= self._timing.reconnect_ns
