@@ -202,6 +202,8 @@ def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
     source = listed([*map(reference, senders)]) if is_translated else servers(senders)
     link, span = f"from {source} to {server(receiver)}", _latest_span(facts, faults)
     name, text, advice = _DESCRIBED[kind](proving, link, span)
+    if receiver == facts.vantage and all(fault.is_unsent for fault in proving):  # the requests do arrive
+        advice = Advice(f"check whether {server(receiver)} drops ARP or ICMPv6")
     return Finding.of(
         severity="warning" if name == "firewall" else "problem",
         kind=name,

@@ -383,6 +383,9 @@ def _blocked(view: HostView, name: ServerName) -> Finding:
     fault, action = f"does not answer the packets from {peers}", "check the firewall of its host, and its routes"
     if view.attempts.is_resetting:
         fault, action = f"its host resets the connections from {peers}", "check its firewall and its NAT rules"
+    elif view.attempts.is_unresolvable:
+        fault = f"its host does not answer the ARP or NDP requests from {peers}"
+        action = "check that its firewall admits ICMPv6 and ARP, and its `rp_filter` and `arp_ignore` settings"
     elif mac is not None:
         fault = f"the packets from {peers} are addressed to {mac}, from which it does not send"
         action = f"check `ip neigh` on {peers} or the router; if this host has that MAC address, {action}"

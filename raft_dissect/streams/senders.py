@@ -93,7 +93,8 @@ class Senders:
         """Learn MAC addresses from a connection, whose ARP reply may predate the capture."""
         place, mac = Place(packet.time_ns, packet.frame, packet.file), header.source_mac.hex(":")
         self._observed.hardware.note_sent(mac, host_text(header.destination))
-        if host_text(header.destination) not in self._observed.hardware.claims:
+        # An interface without ARP addresses every frame to itself.
+        if host_text(header.destination) not in self._observed.hardware.claims and packet.data[:6] != header.source_mac:
             self.claim(header.destination, packet.data[:6], place, is_unsolicited=False)
         # A reset may come from any host that wrongly receives the packets for this address.
         if header.ttl == _INITIAL_TTL and not segment.flags & RST and any(header.source_mac):

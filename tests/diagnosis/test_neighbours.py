@@ -4,6 +4,7 @@ import pytest
 
 from raft_dissect.api import analyze
 from raft_dissect.observed.neighbours import NeighbourRequests
+from tests.support.build import rewriting
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
@@ -71,7 +72,27 @@ def test_a_host_that_cannot_resolve_a_peer_is_not_blamed_for_leaving_it_unanswer
     """fd77::2 sends no ICMPv6, but keeps sending TCP to the healthy fd77::1, which cannot resolve it."""
     line = run("health", path("peer-sends-no-icmpv6")).out
     assert "does not answer the packets" not in line
-    assert "server fd77::2 is cut off" in line
+    assert "server fd77::2 cannot be reached from server fd77::1" in line
+
+
+@pytest.mark.parametrize(("name", "host"), [("arp-off.standby", "10.77.0.3"), ("arp-off.follower", "10.77.0.2")])
+def test_a_host_that_answers_no_arp_request_names_itself(name, host):
+    """ARP is switched off on the interface of this host, of LXD and of go-dqlite. The others have a leader."""
+    line = run("health", path(name)).out
+    assert line.startswith("unknown: ")
+    assert "its host does not answer the ARP or NDP requests" in line
+    assert {finding.servers[0] for finding in analyze(path(name)).findings} == {host}
+
+
+def test_a_peer_that_keeps_asking_for_the_observers_mac_address_is_not_gone(tmp_path):
+    """As above, but with only the packets that tcpdump would have captured."""
+    blocks = rewriting.read(TEST_DATA / "services/arp-off.standby.pcapng.xz")
+    packets = [block for block in blocks if block.time_ns is None or block.interface == 1]
+    report = analyze(rewriting.write(packets, tmp_path / "packets.pcapng"), ports=[8443])
+    kinds = {finding.kind for finding in report.findings}
+    assert not report.all_clusters[0].hosts
+    assert "lost_one_way" in kinds
+    assert kinds.isdisjoint(("server_gone", "no_leader"))
 
 
 @pytest.mark.parametrize(("requests", "was_unanswered"), [((0,), False), ((0, 1, 2), True)])

@@ -116,7 +116,7 @@ class LinkFault(NamedTuple):
     is_selective: bool = False
     """Whether other connections between the two hosts worked meanwhile, which rules out a partition."""
     is_unsent: bool = False
-    """Whether the sender's host lacked a route or a MAC address for the receiver, and either end may be at fault."""
+    """Whether the sender's host lacked a route or a MAC address for the receiver."""
     is_reset: bool = False
     """Whether the firewall rejected the attempts with TCP resets."""
     is_by_receiver: bool = False

@@ -73,6 +73,8 @@ class Attempts(NamedTuple):
 
     A local rule does that, and so does a real refusal inside IPsec or on an interface that is not captured.
     """
+    is_unresolvable: bool = False
+    """Whether the host has the server's address, but leaves the neighbour requests of `failing` for it unanswered."""
 
     @property
     def unsent(self) -> tuple[ServerName, ...]:

@@ -79,9 +79,19 @@ def _without_silence(facts: ClusterFacts, gaps: Sequence[Leaderless]) -> Cluster
 
 
 def _is_explained(failure: Unreached, facts: ClusterFacts) -> bool:
-    """Whether attempts failed at a server's former address or on a congested link, and so do not show it missing."""
+    """Whether attempts do not show a server missing: its address is outdated, or it has no way to respond."""
     if failure.elsewhere or failure.sender == failure.receiver:
         return True
-    return failure.kind in ("unanswered", "unacknowledged") and is_congested(
-        facts, failure.sender, failure.receiver, failure.place
+    return failure.kind in ("unanswered", "unacknowledged") and (
+        is_congested(facts, failure.sender, failure.receiver, failure.place) or _is_sender_sought(failure, facts)
+    )
+
+
+def _is_sender_sought(failure: Unreached, facts: ClusterFacts) -> bool:
+    """Whether the receiver kept asking in vain for the sender's MAC address, without which it cannot respond."""
+    return any(
+        (asked.kind, asked.sender, asked.receiver) == ("unresolved", failure.receiver, failure.sender)
+        and asked.place.time_ns - thresholds.RETRY_NS <= failure.place.time_ns
+        and asked.last.time_ns + thresholds.RETRY_NS >= failure.last.time_ns
+        for asked in facts.unreached
     )

@@ -338,15 +338,9 @@ def _fault(outage: Outage, kind: LinkFaultKind, evidence: Evidence) -> LinkFault
         size=None if kind == "mtu" and not _are_large(outage.failures) else size or None,
         raft_flows=_raft_flows(outage, evidence),
         is_selective=_is_selective(outage, evidence),
-        is_unsent=_is_unsent(outage, evidence),
+        is_unsent=all(lost.kind in ("unresolved", "unreachable") and not lost.by for lost in outage.failures),
         is_size_unknown=all(lost.kind == "unacknowledged" and lost.size is None for lost in outage.failures),
     )
-
-
-def _is_unsent(outage: Outage, evidence: Evidence) -> bool:
-    """Whether the sender gave up before it sent anything. A receiver that captures the requests is itself at fault."""
-    is_local = all(lost.kind in ("unresolved", "unreachable") and not lost.by for lost in outage.failures)
-    return is_local and outage.receiver != evidence.vantage
 
 
 def _is_selective(outage: Outage, evidence: Evidence) -> bool:
