@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import platform
+import select
 import shutil
 import socket
 import struct
@@ -190,6 +192,22 @@ def test_a_socket_is_read_although_it_reuses_a_descriptor_whose_close_has_not_re
             assert descriptor in (one.fileno(), other.fileno())
             os.write(descriptor, HELLO)
         assert HELLO in [event.data for event in program.events() if event.kind == Kind.WRITTEN]
+
+
+@needs_root
+@in_a_namespace
+def test_a_read_that_fails_without_a_reset_is_recorded_with_its_error() -> None:
+    """The next read returns 0, which would otherwise count as the peer's orderly close."""
+    with closing(Program([], 1 << 20)) as program, socket.socket() as unused:
+        program.follow(os.getpid())
+        unused.bind(("127.0.0.1", 0))
+        with socket.socket() as client:
+            client.setblocking(False)
+            client.connect_ex(unused.getsockname())
+            select.select([client], [], [], 5)
+            with pytest.raises(ConnectionRefusedError):
+                client.recv(1)
+        assert [event.offset for event in program.events() if event.kind == Kind.BROKEN] == [errno.ECONNREFUSED]
 
 
 @needs_root

@@ -264,8 +264,8 @@ class Conversations:
             tcp.remote = socket_address(event.data)
         elif kind == Kind.CLOSED:
             self._end(tcp, event.time_ns, _REMOTE if event.whole - _ALERT in AROUND_RECORD else _LOCAL)
-        elif kind == Kind.BROKEN:  # after a timeout the local kernel gave up; the peer sent nothing
-            self._end(tcp, event.time_ns, _LOCAL if event.offset == errno.ETIMEDOUT else _REMOTE, flags=RST)
+        elif kind == Kind.BROKEN:  # with any other error, the local kernel gave up, and the peer sent nothing
+            self._end(tcp, event.time_ns, _REMOTE if event.offset == errno.ECONNRESET else _LOCAL, flags=RST)
         elif kind == Kind.READ and not event.whole:
             self._end(tcp, event.time_ns, _REMOTE)
         elif kind in (Kind.READ, Kind.WRITTEN):

@@ -41,7 +41,8 @@ enum { WISHES = 65536, ENDS_ONLY = 1 };
 enum { UNIX = 1, INET = 2, INET6 = 10 };
 enum { READ, WRITTEN, OPENED, LOCAL, REMOTE, CLOSED, BROKEN, EXITED, FINISHED, LISTENING, CHECKED, BOUND };
 enum { STREAM = 1, TYPE_MASK = 15, SOL_SOCKET = 1, SO_ERROR = 4 };
-enum { ECONNRESET = 104, ETIMEDOUT = 110, EINPROGRESS = 115 };
+enum { ENETUNREACH = 101, ECONNABORTED = 103, ECONNRESET, ETIMEDOUT = 110, ECONNREFUSED, EHOSTUNREACH = 113 };
+enum { EINPROGRESS = 115 };
 enum { NO_WAKEUP = 1 };
 enum { RING_USED, RING_SIZE };
 
@@ -338,7 +339,9 @@ SECTION("call") int call_returned(u64 *context) {
     return 0;
   }
 
-  if (result == -ECONNRESET || result == -ETIMEDOUT)
+  /* A timeout is reported as the last ICMP error, if any. The next read returns 0, as after the peer's FIN. */
+  if (result == -ECONNRESET || result == -ECONNABORTED || result == -ETIMEDOUT || result == -ENETUNREACH ||
+      result == -ECONNREFUSED || result == -EHOSTUNREACH)
     return emit(id, BROKEN, socket, -result, 0);
   if (result < 0 || (result == 0 && direction == WRITTEN))
     return 0;
