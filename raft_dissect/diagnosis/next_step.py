@@ -418,13 +418,21 @@ def _for_absence(facts: ClusterFacts, absence: Absence) -> Step:
         default = Step(f"cannot reach {servers(peers)}", "check the firewalls at both ends, and the network")
     elif absence.kind == "cut_off" and absence.evidence == "campaign":  # its small vote requests do arrive
         default = default._replace(action="check the firewalls and the MTU on the path to it")
-    elif absence.kind == "gone" and resolved:
-        default = default._replace(action=f"check its host, its link, and that {resolved} is its address")
+    elif absence.kind == "gone":
+        action = f"check its host, its link, and that {resolved} is its address" if resolved else default.action
+        default = Step(default.fault + _only_from(facts, absence.server), action)
     elif absence.causes == ("address_changed",):
         default = Step("does not respond at its address", _for_address(facts, absence.server))
     elif absence.kind == "unresponsive":
         default = default._replace(action=_for_silence(facts, absence) or default.action)
     return default
+
+
+def _only_from(facts: ClusterFacts, name: ServerName) -> str:
+    """Name the capture point if it is a follower, and no other host is seen to fail. The leader's path may work."""
+    leader, here = facts.current_leader, facts.vantage
+    is_alone = {lost.sender for lost in facts.unreached if lost.receiver == name} == {here}
+    return f" from {server(here)}" if is_alone and here is not None and leader and leader.leader != here else ""
 
 
 def _for_address(facts: ClusterFacts, name: ServerName) -> str:

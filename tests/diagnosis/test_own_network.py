@@ -371,3 +371,8 @@ def test_an_error_that_the_kernel_reports_after_the_link_is_back_shows_no_blocke
     """The leader is unplugged for 19 s. Its last attempt to reach a spare fails 1 ms after that spare's first ACK."""
     report = run("report", str(TEST_DATA / "reported/late-unreachable-error.pcapng.xz")).out
     assert ("explain peers_down" in report, "lost_one_way" in report) == (True, False)
+
+
+def test_a_follower_that_alone_fails_to_reach_a_voter_says_from_where():
+    """At LXD's node3. The switch isolates it from node1, and the leader node2 reaches both."""
+    assert "server node1 is unreachable from server node3" in line("followers-isolated")
