@@ -373,6 +373,13 @@ def test_an_error_that_the_kernel_reports_after_the_link_is_back_shows_no_blocke
     assert ("explain peers_down" in report, "lost_one_way" in report) == (True, False)
 
 
+@pytest.mark.parametrize("name", ["own-rule-lifted.peer-gone", "own-rule-lifted.peer-gone.probed"])
+def test_a_socket_in_backoff_shows_only_a_past_fault_of_the_own_firewall_once_packets_leave(name):
+    """The outbound rule of 10.77.0.3 or fd77::3 was removed just before the check. One peer has lost its network."""
+    findings = analyze(TEST_DATA / f"services/{name}.pcapng.xz").findings
+    assert [bool(found.ended) for found in findings if found.kind == "outbound_rejected"] == [True]
+
+
 def test_a_follower_that_alone_fails_to_reach_a_voter_says_from_where():
     """At LXD's node3. The switch isolates it from node1, and the leader node2 reaches both."""
     assert "server node1 is unreachable from server node3" in line("followers-isolated")

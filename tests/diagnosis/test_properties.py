@@ -101,6 +101,7 @@ _ALWAYS = {
         "lossy-leader.probed",
         "peer-address-on-leader",
         "periodic-lock",
+        "own-rule-lifted.peer-gone",
         "resets-own-syns",
         "route-just-restored",
     ),

@@ -47,6 +47,7 @@ def with_filtering(view: HostView, facts: ClusterFacts, evidence: Evidence, obse
         recovered=() if view.attempts.other_mac else tuple(_recovered(view, facts, evidence, observations)),
     )
     attempts = _with_rejections(attempts, lifted, view, facts, evidence)
+    attempts = _with_ended_drops(attempts, view, facts, evidence, observations)
     conclusive = _conclusive_probes(without_excluded_probes(view, facts, evidence), attempts)
     current = (found for found in conclusive if not _is_outdated(*found, view, evidence))
     return view._replace(attempts=attempts, probes=tuple(current))
@@ -190,6 +191,31 @@ def _dropped_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) ->
         if name not in (own, *view.missing_routes.peers, *view.misled, *dict(view.slow_peers))
         if not (view.responds(name) or _was_reached(name, own, evidence))
     )
+
+
+def _with_ended_drops(
+    attempts: Attempts, view: HostView, facts: ClusterFacts, evidence: Evidence, observations: Observations
+) -> Attempts:
+    """End the drops towards the peers for which an attempt was captured. A socket keeps its backoff after a repair."""
+    period = view.place.time_ns - BLOCKED_NS, evidence.end.time_ns
+    if evidence.drops.within(*period):  # the capture may lack such an attempt
+        return attempts._replace(dropped_locally=())
+    left = tuple(
+        name
+        for name in attempts.dropped_locally
+        if _has_syn(name, *period, facts, observations) or _has_left_in_vain(name, view, evidence)
+    )
+    attempts = attempts._replace(dropped_locally=tuple(name for name in attempts.dropped_locally if name not in left))
+    if not left or attempts.rejected_locally:
+        return attempts
+    return attempts._replace(rejected_locally=left, rejected_until=view.first)
+
+
+def _has_left_in_vain(name: ServerName, view: HostView, evidence: Evidence) -> bool:
+    """Whether new data for a peer was captured, and not acknowledged. A rule against SYNs lets old connections work."""
+    held = (found for route in evidence.routes(name, view.server) for found in route.open if not found.is_synthesized)
+    period = range(view.place.time_ns, evidence.end.time_ns - IN_FLIGHT_NS)
+    return any(found.sent.last_ns in period and not found.is_acknowledged for found in held)
 
 
 def _unresolved(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:
