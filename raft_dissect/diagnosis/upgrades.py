@@ -65,6 +65,7 @@ def offline_members(facts: ClusterFacts) -> Iterator[Finding]:
     explained = facts.still_missing | {
         name for view in facts.hosts for name, probe in view.probes if probe.outcome != "responded"
     }
+    explained |= {found.server for found in facts.rebindings if found.is_proven and not found.is_over}
     action = "check its daemon's log, its firewall, its link, its address and its clock, then the leader's link"
     unexplained = [
         record for record in records if record.offline_seconds and names.get(record.address) not in explained

@@ -219,3 +219,9 @@ def test_a_refusal_just_before_the_first_sign_of_a_second_mac_address_is_no_fire
     found = run("events", str(TEST_DATA / "reported" / "second-mac-after-refusal.pcap.xz")).out
     assert "probably leader" in found
     assert "firewall" not in found
+
+
+def test_a_taken_address_explains_why_lxd_marks_its_member_offline():
+    """From `health --write` at a stand-by. The host of fd77::4 has taken the address of fd77::5."""
+    findings = api.analyze(TEST_DATA / "services/address-taken.marked-offline.pcapng.xz").findings
+    assert [finding.kind for finding in findings if finding.severity != "note"] == ["address_conflict"]
