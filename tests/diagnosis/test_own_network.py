@@ -383,3 +383,9 @@ def test_a_socket_in_backoff_shows_only_a_past_fault_of_the_own_firewall_once_pa
 def test_a_follower_that_alone_fails_to_reach_a_voter_says_from_where():
     """At LXD's node3. The switch isolates it from node1, and the leader node2 reaches both."""
     assert "server node1 is unreachable from server node3" in line("followers-isolated")
+
+
+def test_a_new_connection_does_not_end_the_loss_of_segments_that_may_exceed_the_mtu():
+    """From `live --process -i` at an LXD follower. The MTU fault lasts, and the leader has just reconnected."""
+    findings = analyze(TEST_DATA / "services/mtu-then-reconnect.pcapng.xz").findings
+    assert [found.ended for found in findings if found.kind == "server_unresponsive"] == [None]

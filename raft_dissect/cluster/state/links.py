@@ -155,7 +155,7 @@ def _recovery(failures: Sequence[Unreached], facts: ClusterFacts, evidence: Evid
     since_ns = after_ns - _report_delay_ns(last)
     proofs += [max(each.ended, last.last) for each in failures if each.ended and each.ended.time_ns >= since_ns]
     outage = Outage(sender, receiver, (*failures,), None)
-    if not (_are_large(failures) or _is_overtaken(outage, evidence)):
+    if not (_are_large(failures) or _is_size_unknown(failures) or _is_overtaken(outage, evidence)):
         proofs.append(evidence.at_port(receiver, "accepted", sender).first_from(after_ns))
         if last.kind != "rejected" or _is_refused_later(last, facts, evidence):
             proofs.append(evidence.at_port(receiver, "refused", sender).first_from(after_ns))
@@ -205,6 +205,11 @@ def _are_large(failures: Iterable[Unreached]) -> bool:
     return all(
         failure.kind == "unacknowledged" and (failure.size or 0) >= thresholds.LARGE_SEGMENT for failure in failures
     )
+
+
+def _is_size_unknown(failures: Iterable[Unreached]) -> bool:
+    """Whether only segments of unknown size were lost. They may exceed the MTU, which a SYN does not test."""
+    return all(lost.kind == "unacknowledged" and lost.size is None for lost in failures)
 
 
 def _is_up(outage: Outage, evidence: Evidence) -> bool:
@@ -339,7 +344,7 @@ def _fault(outage: Outage, kind: LinkFaultKind, evidence: Evidence) -> LinkFault
         raft_flows=_raft_flows(outage, evidence),
         is_selective=_is_selective(outage, evidence),
         is_unsent=all(lost.kind in ("unresolved", "unreachable") and not lost.by for lost in outage.failures),
-        is_size_unknown=all(lost.kind == "unacknowledged" and lost.size is None for lost in outage.failures),
+        is_size_unknown=_is_size_unknown(outage.failures),
     )
 
 
