@@ -84,8 +84,13 @@ def test_a_host_that_answers_no_arp_request_names_itself(name, host):
     assert {finding.servers[0] for finding in analyze(path(name)).findings} == {host}
 
 
+def test_frames_that_a_host_addresses_to_itself_do_not_show_that_a_peer_has_moved_there():
+    """An interface without ARP uses its own MAC address as the destination."""
+    assert analyze(path("arp-off.follower")).all_clusters[0].rebindings == ()
+
+
 def test_a_peer_that_keeps_asking_for_the_observers_mac_address_is_not_gone(tmp_path):
-    """As above, but with only the packets that tcpdump would have captured."""
+    """The stand-by without ARP, with only the packets that tcpdump would have captured."""
     blocks = rewriting.read(TEST_DATA / "services/arp-off.standby.pcapng.xz")
     packets = [block for block in blocks if block.time_ns is None or block.interface == 1]
     report = analyze(rewriting.write(packets, tmp_path / "packets.pcapng"), ports=[8443])
