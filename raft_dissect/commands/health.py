@@ -60,6 +60,7 @@ _OF_HOST = ("--local", "--probe", "--write", "--data-dir")
 _IMPORTED_LATER = (
     "raft_dissect.capture.writer",
     "raft_dissect.commands.run",
+    "raft_dissect.commands.watch",
     "raft_dissect.live.recording",
     "raft_dissect.report.nagios",
     "raft_dissect.report.names",
