@@ -29,7 +29,6 @@ from raft_dissect.commands.referral import (
     with_wait_hint,
     with_write_hint,
 )
-from raft_dissect.commands.watch_limits import limits_for, probing_seconds
 
 if TYPE_CHECKING:
     import argparse
@@ -179,6 +178,7 @@ def _capture(options: argparse.Namespace) -> int:
     from raft_dissect.capture.interfaces.privileges import drop_privileges
     from raft_dissect.capture.running_time import RunningTime
     from raft_dissect.commands.local_member import LocalMember, find_member
+    from raft_dissect.commands.watch_limits import limits_for
     from raft_dissect.dissection import Dissection
     from raft_dissect.host.process import own_age_seconds
     from raft_dissect.report.times import Clock
@@ -231,6 +231,7 @@ def _open(
 ) -> Capturing:
     """Start the inspection and the capture."""
     from raft_dissect.commands.local_member import inspect_once, with_inspection
+    from raft_dissect.commands.watch_limits import probing_seconds
     from raft_dissect.host.capture import IdleCapture, InspectedCapture
     from raft_dissect.host.inspection import Target
     from raft_dissect.host.watch import HostWatch

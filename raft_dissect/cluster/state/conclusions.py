@@ -79,16 +79,16 @@ def _without_silence(facts: ClusterFacts, gaps: Sequence[Leaderless]) -> Cluster
 
 
 def _is_explained(failure: Unreached, facts: ClusterFacts) -> bool:
-    """Whether attempts do not show a server missing: its address is outdated, or it has no way to respond."""
+    """Whether a former address, congestion or a failed address resolution explains why attempts failed."""
     if failure.elsewhere or failure.sender == failure.receiver:
         return True
     return failure.kind in ("unanswered", "unacknowledged") and (
-        is_congested(facts, failure.sender, failure.receiver, failure.place) or _is_sender_sought(failure, facts)
+        is_congested(facts, failure.sender, failure.receiver, failure.place) or _is_sender_unresolved(failure, facts)
     )
 
 
-def _is_sender_sought(failure: Unreached, facts: ClusterFacts) -> bool:
-    """Whether the receiver kept asking in vain for the sender's MAC address, without which it cannot respond."""
+def _is_sender_unresolved(failure: Unreached, facts: ClusterFacts) -> bool:
+    """Whether the receiver could not respond, because its ARP or NDP requests for the sender went unanswered."""
     return any(
         (asked.kind, asked.sender, asked.receiver) == ("unresolved", failure.receiver, failure.sender)
         and asked.place.time_ns - thresholds.RETRY_NS <= failure.place.time_ns

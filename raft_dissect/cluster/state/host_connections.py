@@ -170,10 +170,10 @@ def _attempts(
     either_way = untrusted | {listener for client, listener in aborted if client in here}
     inbound = [(name, kind) for name, host, kind in tried if host in here]
     failing = [name for name, kind in inbound if kind != "unresolved"]
-    seeking = [name for name, _ in inbound] if view.facts.has_address and not failing else []
+    resolving = [name for name, _ in inbound] if view.facts.has_address and not failing else []
     return Attempts(
-        failing=tuple(dict.fromkeys(failing or seeking)),
-        is_unresolvable=bool(seeking),
+        failing=tuple(dict.fromkeys(failing or resolving)),
+        is_unresolvable=bool(resolving),
         other_host=next((host for _, host, _ in tried if host not in here and host not in peers), None),
         is_turned_away=own.role == "voter" and _is_turned_away(view, here, peers, observations, end_ns),
         refused_outsider=next(outsiders, None) if view.is_on_loopback else None,

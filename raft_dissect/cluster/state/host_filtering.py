@@ -203,7 +203,7 @@ def _with_ended_drops(
     left = tuple(
         name
         for name in attempts.dropped_locally
-        if _has_syn(name, *period, facts, observations) or _has_left_in_vain(name, view, evidence)
+        if _has_syn(name, *period, facts, observations) or _has_unacknowledged_data(name, view, evidence)
     )
     attempts = attempts._replace(dropped_locally=tuple(name for name in attempts.dropped_locally if name not in left))
     if not left or attempts.rejected_locally:
@@ -211,7 +211,7 @@ def _with_ended_drops(
     return attempts._replace(rejected_locally=left, rejected_until=view.first)
 
 
-def _has_left_in_vain(name: ServerName, view: HostView, evidence: Evidence) -> bool:
+def _has_unacknowledged_data(name: ServerName, view: HostView, evidence: Evidence) -> bool:
     """Whether new data for a peer was captured, and not acknowledged. A rule against SYNs lets old connections work."""
     held = (found for route in evidence.routes(name, view.server) for found in route.open if not found.is_synthesized)
     period = range(view.place.time_ns, evidence.end.time_ns - IN_FLIGHT_NS)
