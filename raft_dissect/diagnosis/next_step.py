@@ -33,7 +33,10 @@ _ABSENCES: dict[AbsenceKind, Step] = {
     "cut_off": Step("is cut off", "check the network and the firewalls on the path to it"),
     "unresponsive": Step("is unresponsive", "check its process and the network to it"),
 }
+_CHECK_RESTART = "check its log, unless a restart was planned"
 _CLOSED = ("firewall", "not_listening")
+_OBSERVED = ("handshakes_aborted", "restart_loop")
+"""Kinds of findings from traffic that do not rest on silence."""
 
 
 def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> tuple[Step, ...]:
@@ -46,14 +49,14 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
     if health.state == "no_leader" and health.members.lacking:
         return tuple(_towards_a_quorum(health.members, direct))
     if health.leader is None:  # what a server without a leader infers from silence is less certain
-        aborts = (finding for finding in findings if finding.kind == "handshakes_aborted" and is_ongoing(finding))
+        observed = (finding for finding in findings if finding.kind in _OBSERVED and is_ongoing(finding))
         if health.state == "no_leader" and any(absence.server not in covered for absence in health.members.missing):
             steps.append(_restore(health.members))
         else:
             uncovered = [absence for absence in health.members.missing if absence.server not in covered]
-            steps += [_about_absence(facts, absence, ()) for absence in uncovered if absence.kind == "hung"]
+            steps += [_about_absence(facts, absence, ()) for absence in uncovered if _is_observed(absence)]
             steps += _refusing([absence.server for absence in uncovered if absence.evidence == "refused"])
-        return *steps, *map(_with_reason, aborts)
+        return *steps, *map(_with_reason, observed)
     members = health.members
     rest = members._replace(
         missing=tuple(absence for absence in members.missing if absence.server not in covered),
@@ -66,6 +69,10 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
         or (not KINDS[finding.kind].is_direct and covered.isdisjoint(finding.servers[:1]))
     ]
     return *steps, *_inferred_steps(facts, health._replace(members=rest), others)
+
+
+def _is_observed(absence: Absence) -> bool:
+    return absence.kind == "hung" or absence.evidence == "exited"
 
 
 def _refusing(names: Sequence[ServerName]) -> list[Step]:
@@ -133,7 +140,8 @@ def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
             "silent_follower",
         )
         if facts.hosts and is_notable and not is_said:
-            found.setdefault(finding.kind, Step(finding.summary, finding.action))
+            action = _CHECK_RESTART if finding.kind == "server_restarted" else finding.action
+            found.setdefault(finding.kind, Step(finding.summary, action))
     hints = (hint for view in facts.hosts for hint in host_hints(facts, view, named | facts.still_missing))
     return [step.text for step in (*slow_path(facts, findings), *found.values(), *hints)]
 
@@ -261,7 +269,7 @@ def _towards_a_leader(members: Quorum, lasting: Sequence[Finding]) -> Iterator[S
         yield _restore(members)
     elif lasting:
         yield Step(KINDS[lasting[0].kind].headline, lasting[0].action)
-        if any(absence.server not in lasting[0].servers for absence in members.missing):
+        if members.missing and {absence.server for absence in members.missing} != {*lasting[0].servers}:
             yield _restore(members)
 
 

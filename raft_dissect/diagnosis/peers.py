@@ -22,7 +22,7 @@ from raft_dissect.values import Place
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, Election, Leadership, ServerName
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, Election, Leadership, LinkFault, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.quorum import Quorum
@@ -43,6 +43,8 @@ class _Lost(NamedTuple):
     """Unresolved addresses, with a neighbour request. A host that vanished long ago leaves no other trace."""
     silent: tuple[ServerName, ...] = ()
     """Voters that send nothing to the capturing candidate, for example because its handshake never completed."""
+    is_outbound: bool = False
+    """Whether only the capturing server's connections to `blocked` fail, and nothing else casts doubt on it."""
 
     @property
     def since(self) -> Place:
@@ -78,7 +80,8 @@ def _lost_at(facts: ClusterFacts, moment: Place) -> _Lost | None:
     missing = {a.server: a for a in facts.absences if a.is_shown(moment, moment) and a.server not in own}
     sought = {lost.address: lost.place for lost in unresolved_members(facts)} if moment == _NOW else {}
     vacant = tuple(sorted(item for item in sought.items() if item[0] not in missing))[:USUAL_VOTERS]
-    ends = _behind_blocked_links(facts, moment) if facts.vantage is not None or vacant else ()
+    faults = _blocked_links(facts, moment) if facts.vantage is not None or vacant else []
+    ends = (fault.sender if fault.receiver == facts.vantage else fault.receiver for fault in faults)
     blocked = tuple(dict.fromkeys(name for name in ends if name not in (*missing, *own)))
     proven = (found for found in facts.rebindings if found.is_proven)  # each has a finding of its own
     misaddressed = {
@@ -91,7 +94,8 @@ def _lost_at(facts: ClusterFacts, moment: Place) -> _Lost | None:
         if moment == _NOW
         else ()
     )
-    lost = _Lost(list(missing.values()), blocked, vacant, silent)
+    is_outbound = bool(blocked) and not is_in_doubt and all(_is_outbound(facts, fault) for fault in faults)
+    lost = _Lost(list(missing.values()), blocked, vacant, silent, is_outbound)
     is_several = len(missing) + bool(blocked) + len(vacant) + bool(silent) > 1
     return lost if is_several or is_in_doubt else None
 
@@ -106,12 +110,15 @@ def _silent_voters(facts: ClusterFacts) -> list[ServerName]:
     return [name for name in members.voters if not facts.last_seen(name)] if members.is_known and is_long else []
 
 
-def _behind_blocked_links(facts: ClusterFacts, moment: Place) -> Iterator[ServerName]:
-    """Yield the far ends of the capturing server's blocked links; if that server is unknown, their receivers."""
-    for fault in facts.link_faults:
-        is_blocked = fault.place <= moment <= (fault.ended or moment) and fault.stops_raft
-        if is_blocked and facts.vantage in (None, fault.sender, fault.receiver):
-            yield fault.sender if fault.receiver == facts.vantage else fault.receiver
+def _blocked_links(facts: ClusterFacts, moment: Place) -> list[LinkFault]:
+    """Return the capturing server's blocked links; all blocked links if that server is unknown."""
+    blocked = (fault for fault in facts.link_faults if fault.place <= moment <= (fault.ended or moment))
+    return [fault for fault in blocked if fault.stops_raft and facts.vantage in (None, fault.sender, fault.receiver)]
+
+
+def _is_outbound(facts: ClusterFacts, fault: LinkFault) -> bool:
+    """Whether an inspected host's packets are filtered elsewhere. The inspection would show its own firewall."""
+    return fault.proves_firewall and any(view.server == fault.sender for view in facts.hosts)
 
 
 def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
@@ -202,9 +209,13 @@ def _advice(lost: _Lost, members: Quorum, observers: Sequence[ServerName]) -> Ad
     elsewhere = "The others may have a leader that this capture cannot see."
     if not lost.missing and not lost.blocked:
         return Advice("run `sudo raft-dissect health --probe` on a member", elsewhere)
+    if lost.is_outbound:
+        rest = f", then {servers(lost.names)}" if lost.missing else ""
+        return Advice(f"check the firewalls on the path to {servers(lost.blocked)}{rest}", elsewhere)
     if lost.blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in lost.missing):
         return Advice(f"check {_own_side(observers)} first, then {servers(lost.suspects)}", elsewhere)
-    return Advice(bring_back(members._replace(missing=tuple(lost.missing))))
+    voters = [absence for absence in lost.missing if absence.server not in members.others]
+    return Advice(bring_back(members._replace(missing=tuple(voters or lost.missing))))
 
 
 def past_silences(facts: ClusterFacts) -> Iterator[Finding]:

@@ -21,6 +21,7 @@ from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.results.leaderless import (
     LEADER_UNKNOWN,
+    ignored_requests,
     is_broken_voter,
     is_waiting_voter,
     leader_pause,
@@ -214,7 +215,7 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         gap = next((gap for gap in facts.leaderless if gap.ended_by == "capture_end"), None)
         since = facts.leader_unknown[-1].first if gap is None else None if gap.begins else gap.first
         stuck = tuple(hint.text for view in facts.hosts for hint in stuck_connections(view, facts.still_missing))
-        step = _joined((*steps, *to_missing_voters(facts, found.members)))
+        step = _joined((*steps, *to_missing_voters(facts, found.members), *_returned(facts, findings)))
         return known._replace(since=since, next_step=step or "wait for the next election", remarks=stuck)
     if found.leader is None and any(is_broken_voter(facts, view, findings) for view in facts.hosts):
         statement = "a majority of the voters responds, but no leader is visible from this member"
@@ -229,9 +230,9 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         warnings = [lost for view in facts.hosts if (lost := probed_quorum(facts, view, found.members))]
         if steps and steps[0].is_direct and any(is_waiting_voter(facts, view) for view in facts.hosts):
             warnings.append(Step("this member sees no leader", ""))
-        return known._replace(
-            reason=reason, next_step=_joined((*(steps or [Step("", advice)]), *warnings[:1])) or advice
-        )
+        hidden = *ignored_requests(facts, findings, steps), *_returned(facts, findings)
+        steps = (*steps, *hidden) if steps else (Step("", advice),)
+        return known._replace(reason=reason, next_step=_joined((*steps, *warnings[:1])) or advice)
     if not steps and (unsure := _unsure(facts, found, known, found.leader.leader, findings)) is not None:
         return unsure
     if found.state == "unknown" and found.members.lacking:
@@ -259,7 +260,7 @@ def _leader_since(facts: ClusterFacts, current: Leadership) -> Place | None:
 def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool) -> list[str]:
     """Return what does not change the state of a cluster with a leader, but may be what the operator looks for."""
     if has_fault:
-        returned = just_back(facts, findings) if facts.hosts else ()
+        returned = _returned(facts, findings)
         steps = *slow_path(facts, findings), unexplained_delay(facts, findings), unaccounted_members(facts), *returned
         own = *_just_over(facts, findings), *(misdirected(facts, view) for view in facts.hosts)
         texts = [step.text for step in (*steps, *own) if step]
@@ -269,6 +270,11 @@ def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool
         *clues(facts, findings),
         *(step.text for step in just_back(facts, findings)),
     ]
+
+
+def _returned(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:
+    """Name the servers that have returned during a check of the hosts. Another fault must not hide a restart loop."""
+    return [*just_back(facts, findings)] if facts.hosts else []
 
 
 def _just_over(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:

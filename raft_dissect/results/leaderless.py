@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.hosts import has_responding_quorum, lacks_address, reaches_a_peer, voters_of
-from raft_dissect.cluster.thresholds import JUST_NOW_NS
+from raft_dissect.cluster.thresholds import JUST_NOW_NS, UNANSWERED_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 from raft_dissect.diagnosis.leaderless import outdated_roles
@@ -117,6 +117,27 @@ def _unconnected(facts: ClusterFacts, view: HostView) -> Step | None:
         f"{server(view.server)} has no established connection with any other member",
         "check its link, its firewall and its log, and run `health` on the other voters",
     )
+
+
+def ignored_requests(facts: ClusterFacts, findings: Sequence[Finding], steps: Sequence[Step]) -> list[Step]:
+    """Name the voters that send nothing to an inspected candidate, if the faults in `steps` do not explain that.
+
+    A voter responds even if it has a leader, but on a connection of its own, which a probe does not test.
+    """
+    own, end, lasting = facts.vantage, facts.end, [*filter(is_ongoing, findings)]
+    is_faulty = any(KINDS[found.kind].is_direct and found.servers[:1] == (own,) for found in lasting)
+    if not facts.hosts or end is None or is_faulty or facts.may_have_dropped_heartbeats:
+        return []
+    # Only direct findings displace the summary of all lost peers.
+    is_displaced = any(step.is_direct for step in steps)
+    said = (found for found in lasting if not (is_displaced and found.kind in ("peers_down", "server_unresponsive")))
+    named = {name for found in said for name in found.servers}
+    due = [found for found in facts.elections if end.time_ns - found.place.time_ns >= UNANSWERED_NS]
+    asked = dict.fromkeys(name for found in due if found.candidate == own for name in found.requests)
+    if not (names := [name for name in asked if name not in named and not facts.last_seen(name)]):
+        return []
+    action = "run `health` there, and check the firewalls in both directions"
+    return [Step(f"the vote requests to {servers(names)} get no response", action)]
 
 
 def is_broken_voter(facts: ClusterFacts, view: HostView, findings: Sequence[Finding]) -> bool:

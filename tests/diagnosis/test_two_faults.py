@@ -177,3 +177,39 @@ def test_a_host_that_drops_packets_does_not_take_its_stalled_probes_for_two_hung
 def test_a_spare_that_alone_cannot_reach_the_leader_does_not_say_that_there_is_none():
     """At LXD's node1 of five. The switch isolates it from node2, which keeps leading. node3 is in a restart loop."""
     assert run("health", path("spare-cut-from-leader")).out.startswith("unknown: server node2 cannot be reached from")
+
+
+def test_a_missing_voter_is_named_while_the_others_hold_an_election():
+    """At LXD's node1. node2 is switched off, and node3, which is in a restart loop, has just returned."""
+    line = run("health", path("gone-and-restarting")).out
+    assert "server node2 is unreachable" in line
+    assert "server node3 was down recently" in line
+
+
+def test_a_member_that_exits_during_its_check_says_so_although_a_peer_is_missing():
+    """At LXD's node2, which is in a restart loop, and is down at the end. node4 is switched off."""
+    assert "server node2 is down" in run("health", path("own-restart.leaderless")).out
+
+
+def test_a_follower_that_restarts_during_its_check_does_not_suspect_the_leader():
+    """At LXD's node2, which is in a restart loop. The leader and the network are sound."""
+    line = run("health", path("own-restart.follower")).out
+    assert "heartbeats paused" not in line
+    assert "no action is needed" not in line
+    assert "check the log of server node2" in line
+
+
+def test_a_host_whose_packets_leave_it_is_not_the_first_suspect_for_a_peers_firewall():
+    """At LXD's node1 of five. node2 is switched off, and node5 drops the packets for its port."""
+    line = run("health", path("gone-and-filtered")).out
+    assert "check the firewalls on the path to server node5, then server node2" in line
+
+
+def test_a_voter_that_answers_probes_but_no_vote_request_is_named_beside_a_hung_one():
+    """At the voter fd77::2. fd77::5 is paused, fd77::1 drops its own connections, and the spare fd77::4 is stopped."""
+    assert "the vote requests to server fd77::1 get no response" in run("health", path("hung-and-mute")).out
+
+
+def test_a_stopped_spare_is_not_among_the_servers_whose_return_restores_quorum():
+    actions = [found.action for found in analyze(path("hung-and-mute")).findings if found.kind == "peers_down"]
+    assert actions == ["bring back server fd77::1 or fd77::5"]

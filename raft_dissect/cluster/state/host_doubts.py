@@ -191,8 +191,9 @@ def _pauses(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> Writ
     A starved leader looks like one with slow timers, but LXD and Incus are assumed to use the default ones. Slow timers
     are measured before their intervals can pass for recurring pauses.
     """
+    exited = {absence.server for absence in facts.absences if absence.evidence == "exited"}
     if facts.current_leader is None or any(
-        view.was_paused or view.recent_counts.carrier_losses for view in facts.hosts
+        view.was_paused or view.recent_counts.carrier_losses or view.server in exited for view in facts.hosts
     ):
         return None  # the host's own fault delays the heartbeats, and is the more specific doubt
     is_lxd = any(view.facts.has_default_timers for view in facts.hosts)
