@@ -41,7 +41,7 @@ _OBSERVED = ("handshakes_aborted", "restart_loop")
 
 def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> tuple[Step, ...]:
     """Return the faults with their actions; none if no fault is known. `findings` are the root causes, worst first."""
-    direct = [finding for finding in _direct(facts, findings) if not _is_remark(finding, health)]
+    direct = [finding for finding in _direct(facts, findings) if not _is_remark(facts, finding, health)]
     if not direct:
         return _inferred_steps(facts, health, findings)
     steps = [step._replace(is_direct=True) for step in _grouped(direct)]
@@ -83,9 +83,10 @@ def _refusing(names: Sequence[ServerName]) -> list[Step]:
 def remarks(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> tuple[str, ...]:
     """Return the faults of stand-bys and spares, which do not degrade the cluster. A failed voter soon becomes one."""
     if health.leader is None:
-        return ()
+        failed = [finding for finding in _direct(facts, findings) if _is_remark(facts, finding, health)]
+        return tuple(step.text for step in _grouped(failed))
     members = health.members
-    direct = [finding for finding in findings if KINDS[finding.kind].is_direct and _is_remark(finding, health)]
+    direct = [finding for finding in findings if KINDS[finding.kind].is_direct and _is_remark(facts, finding, health)]
     rest = {*members.others} - {name for finding in direct if not finding.ended for name in finding.servers}
     lasting = [
         finding
@@ -173,8 +174,11 @@ def _direct(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Finding]:
     ]
 
 
-def _is_remark(finding: Finding, health: Health) -> bool:
-    return health.leader is not None and all(name in health.members.others for name in finding.servers)
+def _is_remark(facts: ClusterFacts, finding: Finding, health: Health) -> bool:
+    """Whether a finding is only about non-voters. Their failed probes do not explain why no leader is visible."""
+    is_of_peer = finding.kind == "probe_failed" and facts.vantage not in finding.servers
+    is_aside = health.leader is not None or (health.state == "unknown" and is_of_peer)
+    return is_aside and all(name in health.members.others for name in finding.servers)
 
 
 def _restore(members: Quorum) -> Step:

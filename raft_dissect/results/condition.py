@@ -219,20 +219,11 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         return known._replace(since=since, next_step=step or "wait for the next election", remarks=stuck)
     if found.leader is None and any(is_broken_voter(facts, view, findings) for view in facts.hosts):
         statement = "a majority of the voters responds, but no leader is visible from this member"
-        return known._replace(state="degraded", statement=statement, next_step=step)
+        return known._replace(
+            state="degraded", statement=statement, next_step=joined("; ", (step, *known.remarks)), remarks=()
+        )
     if found.leader is None:
-        reason, advice = why_no_leader_is_seen(facts, findings, steps)
-        steps = tuple(step._replace(fault="") if step.fault == reason else step for step in steps)  # say it once
-        # Without a leader, some failed writes are a mere symptom, and their advice is that no action is needed.
-        causes = [note for note in findings if (note.severity, KINDS[note.kind].subject) != ("note", "writes")]
-        hints = [step.text for step in _just_over(facts, findings)] if steps else clues(facts, causes)
-        known = known._replace(remarks=tuple(hints))
-        warnings = [lost for view in facts.hosts if (lost := probed_quorum(facts, view, found.members))]
-        if steps and steps[0].is_direct and any(is_waiting_voter(facts, view) for view in facts.hosts):
-            warnings.append(Step("this member sees no leader", ""))
-        hidden = *ignored_requests(facts, findings, steps), *_returned(facts, findings)
-        steps = (*steps, *hidden) if steps else (Step("", advice),)
-        return known._replace(reason=reason, next_step=_joined((*steps, *warnings[:1])) or advice)
+        return _leader_unknown(facts, known, steps, findings)
     if not steps and (unsure := _unsure(facts, found, known, found.leader.leader, findings)) is not None:
         return unsure
     if found.state == "unknown" and found.members.lacking:
@@ -243,6 +234,24 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     asides = *_asides(facts, findings, has_fault=bool(steps)), *_unheard(facts, found, findings)
     known = known._replace(remarks=(*known.remarks, *asides, *(() if steps else short_uptimes(facts))))
     return known._replace(state="degraded" if steps else "healthy", since=since, next_step=step, faults=faults)
+
+
+def _leader_unknown(
+    facts: ClusterFacts, known: Condition, steps: Sequence[Step], findings: Sequence[Finding]
+) -> Condition:
+    """Return the condition of a cluster that may have a leader. The faults of non-voters come last."""
+    assert known.members is not None
+    reason, advice = why_no_leader_is_seen(facts, findings, steps)
+    # Without a leader, some failed writes are a mere symptom, and their advice is that no action is needed.
+    causes = [note for note in findings if (note.severity, KINDS[note.kind].subject) != ("note", "writes")]
+    hints = [step.text for step in _just_over(facts, findings)] if steps else clues(facts, causes)
+    warnings = [lost for view in facts.hosts if (lost := probed_quorum(facts, view, known.members))]
+    if steps and steps[0].is_direct and any(is_waiting_voter(facts, view) for view in facts.hosts):
+        warnings.append(Step("this member sees no leader", ""))
+    hidden = (*ignored_requests(facts, findings, steps), *_returned(facts, findings)) if steps else (Step("", advice),)
+    steps = [step._replace(fault="") if step.fault == reason else step for step in steps]  # say it once
+    step = joined("; ", (_joined((*steps, *hidden, *warnings[:1])) or advice, *known.remarks))
+    return known._replace(reason=reason, next_step=step, remarks=tuple(hints))
 
 
 def _leader_since(facts: ClusterFacts, current: Leadership) -> Place | None:

@@ -213,3 +213,10 @@ def test_a_voter_that_answers_probes_but_no_vote_request_is_named_beside_a_hung_
 def test_a_stopped_spare_is_not_among_the_servers_whose_return_restores_quorum():
     actions = [found.action for found in analyze(path("hung-and-mute")).findings if found.kind == "peers_down"]
     assert actions == ["bring back server fd77::1 or fd77::5"]
+
+
+def test_a_stopped_spare_does_not_hide_why_a_member_sees_no_leader():
+    """At the stand-by fd77::7, which drops the packets for its port. The spare fd77::1 is stopped."""
+    line = run("health", path("standby-drops-and-spare-down")).out
+    assert line.startswith("unknown: server fd77::7 sees no leader, and has not received data that server fd77::5 sent")
+    assert "server fd77::1 refuses connections" in line
