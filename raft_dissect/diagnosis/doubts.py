@@ -93,7 +93,7 @@ def unexplained_delay(facts: ClusterFacts, findings: Sequence[Finding]) -> Step 
     if doubt is None or leadership is None:
         return None
     is_lasting = not doubt.server and (doubt.is_repeated or doubt.kind in _PERSISTENT)
-    is_notable = is_lasting or _is_needed_voter_silent(facts, doubt)
+    is_notable = is_lasting or _endangers_quorum(facts, doubt)
     step = write_doubt(facts, doubt, leadership.leader)
     if _has_stopped_writing(facts, doubt, findings, leadership.leader):
         step = step._replace(action=f"if that outlasts the other fault, {step.action}")
@@ -118,15 +118,15 @@ def may_hide_fault(facts: ClusterFacts, findings: Sequence[Finding]) -> bool:
     doubt, leadership = facts.write_doubt, facts.current_leader
     if doubt is None or leadership is None or _is_delay_explained(facts, findings, leadership.leader):
         return False
-    return doubt.kind in ("slow", "unanswered", "failing", "locked") or _is_needed_voter_silent(facts, doubt)
+    return doubt.kind in ("slow", "unanswered", "failing", "locked") or _endangers_quorum(facts, doubt)
 
 
-def _is_needed_voter_silent(facts: ClusterFacts, doubt: WriteDoubt) -> bool:
-    """Whether a voter paused its responses while no commit is possible without it."""
-    if doubt.kind != "silent" or doubt.server in facts.still_missing:
+def _endangers_quorum(facts: ClusterFacts, doubt: WriteDoubt) -> bool:
+    """Whether a voter paused its responses or loses packets, while no commit is possible without it."""
+    if doubt.kind not in ("silent", "loss") or doubt.server in facts.still_missing:
         return False
     members = health(facts).members
-    return doubt.server in members.voters and members.may_need(len(members.missing) + 1)
+    return doubt.server in (None, *members.voters) and members.may_need(len(members.missing) + 1)
 
 
 def _is_delay_explained(facts: ClusterFacts, findings: Sequence[Finding], leader: ServerName) -> bool:
@@ -320,14 +320,15 @@ def _recent_election(facts: ClusterFacts) -> Step | None:
 
 def local_doubt(view: HostView) -> Step | None:
     """Return the doubt that a host raises about itself, whatever Raft does."""
-    return _unaccepted(view) or _stuck_locally(view) or (_lost_link(view) if view.facts.members[1:] else None)
+    return _unaccepted(view) or _stuck_locally(view) or lost_link(view)
 
 
-def _lost_link(view: HostView) -> Step | None:
+def lost_link(view: HostView) -> Step | None:
     """Return the doubt about a fault of the host's network settings or link that has just ended."""
     was_unrouted = view.missing_routes.ended and any(facts.unrouted for facts in view.earlier)
     lacked_address = view.facts.has_address and any(facts.has_address is False for facts in view.earlier)
-    if view.server is None or not (view.recent_counts.carrier_losses or was_unrouted or lacked_address):
+    has_failed = view.recent_counts.carrier_losses or was_unrouted or lacked_address
+    if view.server is None or not has_failed or not view.facts.members[1:]:
         return None
     return Step(
         f"the link, the address or a route of {server(view.server)} failed moments ago",

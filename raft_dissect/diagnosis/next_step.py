@@ -35,8 +35,8 @@ _ABSENCES: dict[AbsenceKind, Step] = {
 }
 _CHECK_RESTART = "check its log, unless a restart was planned"
 _CLOSED = ("firewall", "not_listening")
-_OBSERVED = ("handshakes_aborted", "restart_loop")
-"""Kinds of findings from traffic that do not rest on silence."""
+_OBSERVED = ("restart_loop", "server_moved")
+"""The faults of a server that the traffic shows, and that do not rest on its silence."""
 
 
 def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> tuple[Step, ...]:
@@ -49,14 +49,15 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
     if health.state == "no_leader" and health.members.lacking:
         return tuple(_towards_a_quorum(health.members, direct))
     if health.leader is None:  # what a server without a leader infers from silence is less certain
-        observed = (finding for finding in findings if finding.kind in _OBSERVED and is_ongoing(finding))
+        aborts = (finding for finding in findings if finding.kind == "handshakes_aborted")
+        observed = (finding for finding in findings if finding.kind in _OBSERVED and finding.servers[0] not in covered)
         if health.state == "no_leader" and any(absence.server not in covered for absence in health.members.missing):
             steps.append(_restore(health.members))
         else:
             uncovered = [absence for absence in health.members.missing if absence.server not in covered]
             steps += [_about_absence(facts, absence, ()) for absence in uncovered if _is_observed(absence)]
             steps += _refusing([absence.server for absence in uncovered if absence.evidence == "refused"])
-        return *steps, *map(_with_reason, observed)
+        return *steps, *map(_with_reason, filter(is_ongoing, (*aborts, *observed)))
     members = health.members
     rest = members._replace(
         missing=tuple(absence for absence in members.missing if absence.server not in covered),

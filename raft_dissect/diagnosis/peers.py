@@ -101,13 +101,18 @@ def _lost_at(facts: ClusterFacts, moment: Place) -> _Lost | None:
 
 
 def _silent_voters(facts: ClusterFacts) -> list[ServerName]:
-    """Return the known voters that sent nothing while the capturing voter campaigned for longer than an election."""
+    """Return the known voters that sent nothing while the capturing voter campaigned for longer than an election.
+
+    A shorter time is enough if its kernel keeps retransmitting to them.
+    """
     own = facts.server(facts.vantage) if facts.vantage is not None and not facts.leaders else None
     if own is None or own.first_seen is None or own.last_seen is None:
         return []
     members = quorum(facts, own.last_seen)
     is_long = own.last_seen.time_ns - own.first_seen.time_ns >= facts.timing.election_ns
-    return [name for name in members.voters if not facts.last_seen(name)] if members.is_known and is_long else []
+    stuck = {name for view in facts.hosts for name in view.unacknowledging}
+    silent = (name for name in members.voters if not facts.last_seen(name))
+    return [name for name in silent if is_long or name in stuck] if members.is_known else []
 
 
 def _blocked_links(facts: ClusterFacts, moment: Place) -> list[LinkFault]:

@@ -11,7 +11,7 @@ from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.client_doubts import impact_on_clients, own_statements, stalled_clients
-from raft_dissect.diagnosis.doubts import first_doubt, misdirected, recent_pause, unexplained_delay
+from raft_dissect.diagnosis.doubts import first_doubt, lost_link, misdirected, recent_pause, unexplained_delay
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import peer_routes, short_uptimes, stuck_connections, unusual_paths
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
@@ -290,7 +290,9 @@ def _just_over(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:
     """Return the faults of the inspected hosts that have ended during the check. Another fault must not hide them."""
     pauses = (recent_pause(v) for v in facts.hosts if v.server not in facts.still_missing and not v.is_often_paused)
     routes = (finding for finding in findings if finding.kind in ("no_route", "address_missing") and finding.ended)
-    return [*filter(None, pauses), *(Step(finding.summary, finding.action) for finding in routes)]
+    named = {name for finding in findings if KINDS[finding.kind].is_direct for name in finding.servers[:1]}
+    links = (lost_link(view) for view in facts.hosts if view.server not in named)
+    return [*filter(None, (*pauses, *links)), *(Step(finding.summary, finding.action) for finding in routes)]
 
 
 def _unheard(facts: ClusterFacts, found: Health, findings: Sequence[Finding]) -> list[str]:

@@ -25,6 +25,8 @@ def path(name):
         ("down-and-unwritable", "server 10.77.0.3 is not up to date"),
         # Member 2 is killed, and a UDP flood fills the uplink of member 1.
         ("down-and-saturated", "server 10.77.0.1 sent no response"),
+        # LXD's node1 is killed, and node2 drops a quarter of its inbound segments.
+        ("down-and-lossy", "check the network for packet loss"),
     ],
 )
 def test_a_member_that_is_down_does_not_hide_the_trouble_of_the_other_follower(name, expected):
@@ -40,7 +42,12 @@ def test_no_client_is_blamed_for_the_lock_of_a_write_that_no_quorum_can_store():
 
 @pytest.mark.parametrize(
     ("name", "continues"),
-    [("down-and-unwritable.early", True), ("down-and-unwritable", False), ("down-and-saturated", True)],
+    [
+        ("down-and-unwritable.early", True),
+        ("down-and-unwritable", False),
+        ("down-and-saturated", True),
+        ("down-and-lossy", True),
+    ],
 )
 def test_a_check_continues_until_it_knows_why_writes_fail(name, continues):
     report = analyze(path(name))
@@ -220,3 +227,18 @@ def test_a_stopped_spare_does_not_hide_why_a_member_sees_no_leader():
     line = run("health", path("standby-drops-and-spare-down")).out
     assert line.startswith("unknown: server fd77::7 sees no leader, and has not received data that server fd77::5 sent")
     assert "server fd77::1 refuses connections" in line
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        # At LXD's node1, whose link is down for 4 s of every 6 s. node3 is unplugged.
+        ("gone-and-own-link-flaps", "the link, the address or a route of server node1 failed moments ago"),
+        # At member 1. Member 3 is unplugged, and member 2 has no route to the others.
+        ("gone-and-unrouted", "no Raft message comes from server 10.77.0.2"),
+        # At LXD's node1, which rejects the connections to its port. node3 has a new address.
+        ("moved-and-own-firewall", "server node3 is now at 10.77.0.103"),
+    ],
+)
+def test_a_member_without_a_leader_names_both_faults(name, expected):
+    assert expected in run("health", path(name)).out
