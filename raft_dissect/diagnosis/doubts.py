@@ -20,7 +20,7 @@ from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import seconds_between, server, servers
 from raft_dissect.observed.client_activity import LONG_NS
 from raft_dissect.util.references import joined
-from raft_dissect.util.units import counted, duration
+from raft_dissect.util.units import NEVER_NS, counted, duration
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -161,6 +161,7 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     watched = [name for name in dict.fromkeys((*members.voters, *tried, follower)) if name is not None]
     return (
         _recent_outage(facts, watched)
+        or _broken_connection(facts, leader, watched)
         or _uncounted(facts, members)
         or unaccounted_members(facts)
         or _recent_election(facts)
@@ -179,6 +180,23 @@ def _recent_outage(facts: ClusterFacts, watched: Sequence[ServerName]) -> Step |
         return None
     action = f"check the {checked} of {servers(names)}, unless a restart was planned; capture for longer"
     return Step(f"{servers(names)} {fault} moments ago", action)
+
+
+def _broken_connection(facts: ClusterFacts, leader: ServerName, watched: Sequence[ServerName]) -> Step | None:
+    """Return the doubt about a Raft connection that has just ended in a check. Raft keeps its connections open."""
+    since_ns = facts.end.time_ns - STABLE_NS if facts.end and facts.hosts else NEVER_NS
+    peers = {
+        path.sender if path.receiver == leader else path.receiver
+        for path in facts.paths
+        if leader in (path.sender, path.receiver)
+        if any(event.kind in ("reset", "closed") and event.place.time_ns > since_ns for event in path.events)
+    }
+    if not (names := [name for name in watched if name in peers]):
+        return None
+    return Step(
+        f"a Raft connection between the leader and {servers(names)} broke moments ago",
+        "check their logs, and any firewall or proxy between them; capture for longer",
+    )
 
 
 def _unanswered_attempts(facts: ClusterFacts, members: Quorum) -> Step | None:

@@ -274,10 +274,12 @@ def _advice(members: Quorum, *, is_ongoing: bool) -> Advice:
     kinds = {absence.kind for absence in members.missing}
     if kinds - {"gone"} == {"cut_off"}:
         return Advice("check the network between them: switches, routes, VPN and firewalls")
+    names = sorted((absence.server for absence in members.missing), key=str)
+    if not is_ongoing and kinds != {"down"} and names[1:]:
+        return Advice(f"check what {servers(names)} have in common: a host, a storage system, or a network")
     if not is_ongoing and kinds != {"down"}:
-        return Advice("check what these servers have in common: a host, a storage system, or a network")
+        return Advice("check that server's host, storage and network")
     if not is_ongoing:
-        names = sorted((absence.server for absence in members.missing), key=str)
         return Advice(f"check why {servers(names)} {'were down at once' if names[1:] else 'was down'}", SAFE_RESTART)
     return Advice(f"{bring_back(members)} to restore quorum", _EVEN.get(len(members.voters), ""))
 

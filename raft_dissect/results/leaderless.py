@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.hosts import has_responding_quorum, lacks_address, reaches_a_peer, voters_of
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.thresholds import JUST_NOW_NS, UNANSWERED_NS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
@@ -16,9 +17,9 @@ from raft_dissect.util.references import joined
 from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, LeaderUnknownCause
+    from raft_dissect.cluster.facts import ClusterFacts, LeaderUnknownCause, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.diagnosis.findings import Finding
@@ -183,10 +184,19 @@ def probed_quorum(facts: ClusterFacts, view: HostView, members: Quorum) -> Step 
     if is_alone or view.facts.address_instead or has_responding_quorum(facts, view):
         return None
     if reaches_a_peer(view):
-        return _too_few(facts, members) if voters else None
+        return _too_few(facts, members) if voters and not _may_have_handed_over(view, voters) else None
     if lacks_address(facts, view):  # that explains the failed probes
         return None
     return Step("its host reaches no other member", "check its link and firewall, and then the others")
+
+
+def _may_have_handed_over(view: HostView, voters: Collection[ServerName]) -> bool:
+    """Whether a quorum responds if a stopped server is no longer a voter.
+
+    A clean stop first promotes another member, and the server never stores its own demotion.
+    """
+    is_surplus = view.server in voters and len(voters) > USUAL_VOTERS and len(voters) % 2 == 0
+    return is_surplus and sum(map(view.responds, voters)) >= majority(len(voters) - 1)
 
 
 def _too_few(facts: ClusterFacts, members: Quorum) -> Step:

@@ -242,3 +242,30 @@ def test_a_stopped_spare_does_not_hide_why_a_member_sees_no_leader():
 )
 def test_a_member_without_a_leader_names_both_faults(name, expected):
     assert expected in run("health", path(name)).out
+
+
+@pytest.mark.parametrize(
+    ("name", "healthy"),
+    [
+        # At member 1. Member 3, which is out of file descriptors, requests votes. Member 2 has a new address.
+        ("candidate-out-of-files", "10.77.0.1"),
+        # At the leader 10.77.1.1, which runs out of file descriptors. Member 3 is switched off.
+        ("leader-out-of-files-and-gone", "10.77.2.2"),
+    ],
+)
+def test_a_server_is_not_blamed_for_a_response_whose_connection_the_sender_never_accepts(name, healthy):
+    assert healthy not in [absence.server for absence in analyze(path(name)).all_clusters[0].absences]
+
+
+def test_a_member_that_was_stopped_cleanly_does_not_count_its_own_vote_towards_a_lost_quorum():
+    """At the stopped node1, whose log ends with four voters. Of the three real ones, node4 is switched off."""
+    line = run("health", path("handed-over-and-gone")).out
+    assert "server node4.lab.test cannot be reached" in line
+    assert "quorum" not in line
+
+
+def test_a_leader_whose_raft_connections_are_reset_every_few_seconds_is_not_healthy():
+    """`ss -K` aborts the leader's connections every 3 s. The stand-by 10.77.0.3 is switched off."""
+    line = run("health", path("leader-resets-connections")).out
+    assert line.startswith("unknown")
+    assert "a Raft connection between the leader and servers 10.77.0.1 and 10.77.0.4 broke moments ago" in line

@@ -307,6 +307,9 @@ class _Server:
         is_connected = any(held.end is None for link in links for held in link.connections.open)
         if not is_connected and gap.until is None and self._delivery.is_dialling(sender):
             return False  # a failure is reported only after several SYNs
+        since_ns = gap.since.time_ns if gap.since else 0
+        if not is_connected and self._evidence.at_port(sender, "stalled", self._name).first_from(since_ns):
+            return False  # the sender's process leaves the handshakes unanswered
         harmless = ("unacknowledged", "unanswered") if is_connected else ("unacknowledged",)
         lasting = (lost for lost in inbound if lost.sender == self._name or lost.kind not in harmless)
         return all(lost.kind == "refused" and lost.last < (gap.since or lost.last) for lost in lasting)
