@@ -269,3 +269,9 @@ def test_a_leader_whose_raft_connections_are_reset_every_few_seconds_is_not_heal
     line = run("health", path("leader-resets-connections")).out
     assert line.startswith("unknown")
     assert "a Raft connection between the leader and servers 10.77.0.1 and 10.77.0.4 broke moments ago" in line
+
+
+def test_members_whose_flooded_attempts_reach_no_flapping_host_are_not_cut_off():
+    """At LXD's node3 of seven. The link of node1 flaps, node4 and node5 are gone, and the two spares are sound."""
+    missing = {absence.server for absence in analyze(path("flapping-and-overheard")).all_clusters[0].absences}
+    assert missing == {"10.77.0.4", "10.77.0.5"}

@@ -97,7 +97,9 @@ def _without_leader(
         if hub is None and before.leader == facts.vantage and before.last < fault.place:
             return None  # it had stopped sending on all its links, which one blocked link does not explain
         return (ends - {before.leader}).pop() if _kept_its_quorum(before, fault, evidence) else before.leader
-    return None if hub in (None, facts.vantage) or leads else (ends - {hub}).pop()
+    # A switch floods the packets for a host whose link is down, but not those that it gets while the link is up.
+    is_overheard = facts.vantage is not None and facts.vantage not in ends
+    return None if hub in (None, facts.vantage) or leads or is_overheard else (ends - {hub}).pop()
 
 
 def _kept_its_quorum(leader: Leadership, fault: LinkFault, evidence: Evidence) -> bool:
