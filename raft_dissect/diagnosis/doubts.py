@@ -20,7 +20,7 @@ from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import seconds_between, server, servers
 from raft_dissect.observed.client_activity import LONG_NS
 from raft_dissect.util.references import joined
-from raft_dissect.util.units import NEVER_NS, counted, duration
+from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -140,8 +140,9 @@ def _may_delay_writes(finding: Finding, leader: ServerName) -> bool:
 
 def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follower: ServerName | None) -> Step | None:
     """Return the first sign of trouble that is too weak for a finding."""
-    if paused := next(filter(None, (recent_pause(view) for view in facts.hosts if view.server == leader)), None):
-        return paused  # it also delays the writes, and lets them find the database locked
+    pauses = (recent_pause(view) for view in facts.hosts if view.server == leader)
+    if cause := next(filter(None, pauses), None) or broken_connection(facts, (*members.voters, follower)):
+        return cause  # it also delays the writes, and lets them find the database locked
     doubt, proven = facts.write_doubt, {backlog.follower for backlog in facts.backlogs}
     if doubt is not None and not (doubt.kind == "behind" and doubt.server in proven):
         return write_doubt(facts, doubt, leader)
@@ -161,7 +162,6 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     watched = [name for name in dict.fromkeys((*members.voters, *tried, follower)) if name is not None]
     return (
         _recent_outage(facts, watched)
-        or _broken_connection(facts, leader, watched)
         or _uncounted(facts, members)
         or unaccounted_members(facts)
         or _recent_election(facts)
@@ -182,16 +182,21 @@ def _recent_outage(facts: ClusterFacts, watched: Sequence[ServerName]) -> Step |
     return Step(f"{servers(names)} {fault} moments ago", action)
 
 
-def _broken_connection(facts: ClusterFacts, leader: ServerName, watched: Sequence[ServerName]) -> Step | None:
-    """Return the doubt about a Raft connection that has just ended in a check. Raft keeps its connections open."""
-    since_ns = facts.end.time_ns - STABLE_NS if facts.end and facts.hosts else NEVER_NS
+def broken_connection(facts: ClusterFacts, watched: Sequence[ServerName | None]) -> Step | None:
+    """Return the doubt about a leader's Raft connection that has just ended in a check, although both ends run."""
+    leadership, absent = health(facts).leader if facts.hosts else None, {found.server for found in facts.absences}
+    if leadership is None or facts.end is None or leadership.leader in absent:
+        return None
+    leader, since_ns = leadership.leader, max(facts.end.time_ns - STABLE_NS, leadership.first.time_ns)
     peers = {
         path.sender if path.receiver == leader else path.receiver
         for path in facts.paths
         if leader in (path.sender, path.receiver)
         if any(event.kind in ("reset", "closed") and event.place.time_ns > since_ns for event in path.events)
     }
-    if not (names := [name for name in watched if name in peers]):
+    if not (
+        names := [name for name in sorted(peers - absent, key=str) if name in watched and not is_unstable(facts, name)]
+    ):
         return None
     return Step(
         f"a Raft connection between the leader and {servers(names)} broke moments ago",

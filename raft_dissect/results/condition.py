@@ -6,12 +6,20 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.facts import Leaderless
 from raft_dissect.cluster.state.health import health
+from raft_dissect.cluster.state.hosts import voters_of
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
 from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
 from raft_dissect.diagnosis.client_doubts import impact_on_clients, own_statements, stalled_clients
-from raft_dissect.diagnosis.doubts import first_doubt, lost_link, misdirected, recent_pause, unexplained_delay
+from raft_dissect.diagnosis.doubts import (
+    broken_connection,
+    first_doubt,
+    lost_link,
+    misdirected,
+    recent_pause,
+    unexplained_delay,
+)
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import peer_routes, short_uptimes, stuck_connections, unusual_paths
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
@@ -269,8 +277,10 @@ def _leader_since(facts: ClusterFacts, current: Leadership) -> Place | None:
 def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool) -> list[str]:
     """Return what does not change the state of a cluster with a leader, but may be what the operator looks for."""
     if has_fault:
-        returned = _returned(facts, findings)
-        steps = *slow_path(facts, findings), unexplained_delay(facts, findings), unaccounted_members(facts), *returned
+        named = {name for finding in filter(is_ongoing, findings) for name in finding.servers}
+        broken = broken_connection(facts, [name for name in voters_of(facts) if name not in named])
+        recent = broken, *_returned(facts, findings)
+        steps = *slow_path(facts, findings), unexplained_delay(facts, findings), unaccounted_members(facts), *recent
         own = *_just_over(facts, findings), *(misdirected(facts, view) for view in facts.hosts)
         texts = [step.text for step in (*steps, *own) if step]
         return [*_slow_followers(facts, findings), *texts, *impact_on_clients(facts, findings)]

@@ -27,6 +27,8 @@ def path(name):
         ("down-and-saturated", "server 10.77.0.1 sent no response"),
         # LXD's node1 is killed, and node2 drops a quarter of its inbound segments.
         ("down-and-lossy", "check the network for packet loss"),
+        # fd77::2 is stopped, and `ss -K` aborts the leader's connections every 3 s.
+        ("down-and-resetting", "a Raft connection between the leader and server fd77::1 broke"),
     ],
 )
 def test_a_member_that_is_down_does_not_hide_the_trouble_of_the_other_follower(name, expected):
