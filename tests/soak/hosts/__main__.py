@@ -1,9 +1,10 @@
 """Runs `health` at each member of real LXD and go-dqlite clusters with TLS, and judges every answer.
 
     python -m tests.soak.hosts dist/raft-dissect.pyz [--only SCENARIO] [--product lxd] [--jobs 4]
+    python -m tests.soak.hosts dist/raft-dissect.pyz --mixtures 1-30
 
 Each command runs in its member's network namespace, and sees only that member's process. The exit code is 1 if an
-answer is false, misses what it must name or takes longer than 15 s, or if a scenario could not be set up.
+answer is false, misses what it must name or takes longer than 15 s with --probe, or if a scenario could not be set up.
 """
 
 from __future__ import annotations
@@ -19,13 +20,23 @@ from pathlib import Path
 from statistics import median
 
 from tests.drills.go_cluster import SOURCE
-from tests.soak.hosts.lab import PRODUCTS, Result, formed
+from tests.soak.hosts.lab import PRODUCTS, Result, Scenario, formed
+from tests.soak.hosts.mixtures import mixture
 from tests.soak.hosts.scenarios import SCENARIOS
 from tests.support.rig.build import built_go
 
 
+def _scenario(name: str) -> Scenario:
+    return mixture(int(name)) if name.isdecimal() else SCENARIOS[name]
+
+
+def _seeds(text: str) -> list[str]:
+    first, _, last = text.partition("-")
+    return [str(seed) for seed in range(int(first), int(last or first) + 1)]
+
+
 def _play(name: str, product: str, program: list[str], folder: Path) -> list[Result]:
-    scenario, results = SCENARIOS[name], []
+    scenario, results = _scenario(name), []
     try:
         with formed(scenario, product, program, folder / f"{product}-{name}", results) as lab:
             scenario.play(lab)
@@ -38,6 +49,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", type=Path, help="raft-dissect.pyz, or an installed raft-dissect")
     parser.add_argument("--only", action="append", choices=SCENARIOS, help="repeatable")
+    parser.add_argument("--mixtures", type=_seeds, metavar="A-B", help="instead, draw several faults from each seed")
     parser.add_argument("--product", action="append", choices=PRODUCTS, help="repeatable")
     parser.add_argument("--jobs", type=int, default=5, help="clusters at a time (default: 5)")
     options = parser.parse_args()
@@ -49,8 +61,8 @@ def main() -> int:
     with ProcessPoolExecutor(options.jobs) as pool:
         jobs = {
             pool.submit(_play, name, product, program, folder): f"{product} {name}"
-            for name in options.only or SCENARIOS
-            for product in SCENARIOS[name].products
+            for name in options.mixtures or options.only or SCENARIOS
+            for product in _scenario(name).products
             if product in (options.product or PRODUCTS)
         }
         for job in as_completed(jobs):

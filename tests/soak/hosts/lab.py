@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import subprocess
 import threading
@@ -29,7 +30,7 @@ PRODUCTS = ("lxd", "go-tls")
 HEALTHY, DEGRADED, NO_LEADER, UNKNOWN = 0, 10, 11, 12
 _LIMIT_SECONDS = 15
 _SETTLE_SECONDS = 12
-_NO_BLAME = "is (probably )?leader|follows|is a running spare|gets no response|entered term"
+_NO_BLAME = "is (probably )?leader|follows|is a running spare|gets no response|entered term|cannot connect to"
 
 
 class Scenario(NamedTuple):
@@ -63,6 +64,15 @@ class Truth(NamedTuple):
     """A pattern that the answer at each faulty member must match."""
     elsewhere: str | None = None
     """The same for the other members. By default they must name a faulty member."""
+    excused: Collection[int] = ()
+    """The members whose fault has ended. An answer may mention them."""
+
+
+class Check(NamedTuple):
+    option: str
+    begun: float
+    answers: list[tuple[int, int, str, float]]
+    """The member, the exit code, the output and the seconds of each run."""
 
 
 class Lab:
@@ -96,6 +106,14 @@ class Lab:
         self.situation.prepare()
         self.situation.inflict()
 
+    def disturb_writes(self, host: int, effect: str) -> None:
+        """Apply one of strace's injections, such as `error=EIO`, to the system calls that store a member's log."""
+        calls = "io_submit,fsync,fdatasync"
+        options = ["-e", f"trace={calls}", "-e", f"inject={calls}:{effect}", "-o", os.devnull]
+        tracer = subprocess.Popen(["strace", "-f", "-qq", *options, "-p", str(self.cluster.process(host))])
+        self.situation.cleanup.callback(tracer.wait)
+        self.situation.cleanup.callback(tracer.terminate)
+
     def at(self, host: int) -> list[str]:
         """The prefix of a command that runs on a member's host."""
         if host in self.restarting:
@@ -119,10 +137,19 @@ class Lab:
             self.results.append(Result(f"at {host} --local", verdict, output, seconds))
 
     def expect(self, truth: Truth, hosts: Sequence[int] = ()) -> None:
-        begun = time.time()
-        for host, code, output, seconds in self._everywhere("--probe", hosts):
-            verdict = self._verdict(truth, host, code, output, begun) or ("LATE" if seconds > _LIMIT_SECONDS else "ok")
-            self.results.append(Result(f"at {host}{'*' * (host in truth.faulty)} --probe", verdict, output, seconds))
+        self.judge(truth, self.check("--probe", hosts))
+
+    def check(self, option: str, hosts: Sequence[int] = ()) -> Check:
+        """Run `health` at some members, by default at all."""
+        return Check(option, time.time(), self._everywhere(option, hosts))
+
+    def judge(self, truth: Truth, check: Check) -> None:
+        for host, code, output, seconds in check.answers:
+            is_late = check.option == "--probe" and seconds > _LIMIT_SECONDS
+            verdict = self._verdict(truth, host, code, output, check.begun) or ("LATE" if is_late else "ok")
+            self.results.append(
+                Result(f"at {host}{'*' * (host in truth.faulty)} {check.option}", verdict, output, seconds)
+            )
 
     def expect_later(self, truth: Truth, hosts: Sequence[int] = ()) -> None:
         clock.sleep(_SETTLE_SECONDS)
@@ -135,22 +162,22 @@ class Lab:
     def _verdict(self, truth: Truth, host: int, code: int, output: str, begun: float) -> str | None:
         if code not in (HEALTHY, DEGRADED, NO_LEADER, UNKNOWN):
             return "ERROR"
-        healthy = _any_of([member for member in self.members if member not in truth.faulty])
+        healthy = any_of([member for member in self.members if member not in (*truth.faulty, *truth.excused)])
         blame = rf"[:;] server {healthy} (?!{_NO_BLAME})|(start|bring back) servers? {healthy}"
         if code not in (*truth.codes, UNKNOWN) or re.search(blame, output) or output.startswith("cluster 1"):
             return "FALSE"
         leader = re.search(r"(?:the leader, )server (\S+);|server (\S+) is (?:probably )?leader", output)
         roles = self.roles(host)
         is_polled = roles is not None and roles.leader is not None and roles.time > begun
-        if leader and is_polled and not re.match(_any_of([roles.leader]), leader[1] or leader[2]):
+        if leader and is_polled and not re.match(any_of([roles.leader]), leader[1] or leader[2]):
             return "FALSE"
-        elsewhere = _any_of(truth.faulty) if truth.elsewhere is None else truth.elsewhere
+        elsewhere = any_of(truth.faulty) if truth.elsewhere is None else truth.elsewhere
         return None if re.search(truth.cause if host in truth.faulty else elsewhere, output) else "MISSED"
 
 
-def _any_of(hosts: Collection[int]) -> str:
+def any_of(hosts: Collection[int]) -> str:
     """A pattern for the names of members; it matches nothing without a member."""
-    return rf"(?:node|10\.77\.0\.|fd77::)[{''.join(map(str, hosts)) or '!'}](?:\.lab\.test)?(?![\w.])"
+    return rf"(?:node|10\.77\.\d\.|fd77::)[{''.join(map(str, hosts)) or '!'}](?:\.lab\.test)?(?![\w.])"
 
 
 @contextmanager

@@ -7,7 +7,6 @@ import os
 import re
 import shutil
 import socket
-import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -101,12 +100,8 @@ def new_address(lab: Lab) -> None:
 
 
 def slow_disks(lab: Lab) -> None:
-    calls = "io_submit,fsync,fdatasync"
     for host in lab.members:
-        options = ["-e", f"trace={calls}", "-e", f"inject={calls}:delay_enter=900ms", "-o", os.devnull]
-        tracer = subprocess.Popen(["strace", "-f", "-qq", *options, "-p", str(lab.cluster.process(host))])
-        lab.situation.cleanup.callback(tracer.wait)
-        lab.situation.cleanup.callback(tracer.terminate)
+        lab.disturb_writes(host, "delay_enter=900ms")
     lab.expect_later(Truth([DEGRADED], lab.members, "disk"))
 
 
