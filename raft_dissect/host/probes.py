@@ -231,6 +231,8 @@ def _handshake(connection: socket.socket, endpoint: str, issuers: list[bytes], a
             secured.do_handshake()
         except TimeoutError:
             return Probe(endpoint, _after_timeout(secured))
+        except ConnectionAbortedError:
+            raise  # this host destroyed the socket, as `ss -K` does
         except OSError as error:  # an alert, or a server without TLS
             is_plaintext = isinstance(error, ssl.SSLError) and error.reason == "WRONG_VERSION_NUMBER"
             found = _described(endpoint, _certificate_before_alert(secured), issuers)

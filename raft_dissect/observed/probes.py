@@ -70,10 +70,11 @@ class CapturedProbes:
         last = self.last_until(targets, port, reported_ns - _OVERDUE_NS)
         return last if last and last.answered_ns and last.answered_ns - last.time_ns <= _OVERDUE_NS else None
 
-    def has_unanswered(self, targets: Container[str], port: int | None, first_ns: int, last_ns: int) -> bool:
-        """Whether a server was probed in a period, and refused that probe or did not answer it."""
-        probes = (probe for (_, host), kept in self._probes.items() if host in targets for probe in kept)
-        return any(p.port == port and p.answered_ns is None and first_ns <= p.time_ns <= last_ns for p in probes)
+    def unanswered_from(self, targets: Container[str], port: int | None, first_ns: int, last_ns: int) -> set[str]:
+        """Return the hosts that probed a server in a period, and were refused or got no answer."""
+        probes = ((source, p) for (source, host), kept in self._probes.items() if host in targets for p in kept)
+        unanswered = ((source, probe) for source, probe in probes if probe.port == port and probe.answered_ns is None)
+        return {source for source, probe in unanswered if first_ns <= probe.time_ns <= last_ns}
 
     def last_until(self, targets: Container[str], port: int | None, time_ns: int) -> CapturedProbe | None:
         """Return the last probe of a server that had begun by a time."""

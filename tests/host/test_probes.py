@@ -141,6 +141,17 @@ def test_a_closed_port_refuses_and_a_process_that_accepts_nothing_stalls():
     assert begun_ns <= found[0].denied_ns <= time.time_ns()
 
 
+def test_a_probe_that_its_own_host_aborts_says_nothing_about_the_member(monkeypatch):
+    """`ss -K` causes this error, which only some kernels support."""
+
+    def abort(_):
+        raise ConnectionAbortedError
+
+    monkeypatch.setattr(ssl.SSLSocket, "do_handshake", abort)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        assert probe([member(listener)], 1) == ()
+
+
 @needs_clusters()
 def test_a_handshake_whose_packets_are_lost_does_not_implicate_the_process():
     script = """

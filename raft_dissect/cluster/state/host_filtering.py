@@ -109,7 +109,7 @@ def _uncaptured(
     for name, latest in view.probes:
         denied = (probe.denied_ns for probe in recent if probe.address == latest.address and probe.denied_ns)
         times = [time_ns for time_ns in denied if _was_capturing(name, time_ns, view, evidence)]
-        if latest.denied_ns and times and not _has_syn(name, times[0], evidence.end.time_ns, facts, observations):
+        if latest.denied_ns and times and not _has_syn(name, view, times[0], evidence.end.time_ns, facts, observations):
             yield name, any(_is_complete(time_ns, evidence) for time_ns in times)
 
 
@@ -120,7 +120,7 @@ def _formerly_uncaptured(
     denied = dict(view.last_denied_ns)
     for name, back in view.reopened:
         is_known = name in denied and _was_capturing(name, denied[name], view, evidence)
-        if is_known and not _has_syn(name, denied[name], back.time_ns, facts, observations):
+        if is_known and not _has_syn(name, view, denied[name], back.time_ns, facts, observations):
             yield name, _is_complete(denied[name], evidence)
 
 
@@ -136,8 +136,13 @@ def _is_complete(time_ns: int, evidence: Evidence) -> bool:
     return time_ns + SECOND_NS < evidence.end.time_ns and not evidence.drops.within(time_ns, time_ns + SECOND_NS)
 
 
-def _has_syn(name: ServerName, first_ns: int, last_ns: int, facts: ClusterFacts, observations: Observations) -> bool:
-    return observations.probes.has_unanswered(*probe_target(name, facts), first_ns - IN_FLIGHT_NS, last_ns)
+def _has_syn(
+    name: ServerName, view: HostView, first_ns: int, last_ns: int, facts: ClusterFacts, observations: Observations
+) -> bool:
+    """Whether a failed probe of this host was captured. A switch also floods those of other members."""
+    sources = observations.probes.unanswered_from(*probe_target(name, facts), first_ns - IN_FLIGHT_NS, last_ns)
+    foreign = (probe_target(other, facts)[0] for other, _ in facts.listed if other not in (view.server, name))
+    return bool(sources.difference(*foreign))
 
 
 def _is_remote(name: ServerName, own: ServerName, evidence: Evidence) -> bool:
@@ -203,7 +208,7 @@ def _with_ended_drops(
     left = tuple(
         name
         for name in attempts.dropped_locally
-        if _has_syn(name, *period, facts, observations) or _has_unacknowledged_data(name, view, evidence)
+        if _has_syn(name, view, *period, facts, observations) or _has_unacknowledged_data(name, view, evidence)
     )
     attempts = attempts._replace(dropped_locally=tuple(name for name in attempts.dropped_locally if name not in left))
     if not left or attempts.rejected_locally:
