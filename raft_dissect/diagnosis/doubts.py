@@ -23,7 +23,7 @@ from raft_dissect.util.references import joined
 from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName, WriteDoubt
     from raft_dissect.cluster.facts.hosts import HostView
@@ -140,10 +140,13 @@ def _may_delay_writes(finding: Finding, leader: ServerName) -> bool:
 
 def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follower: ServerName | None) -> Step | None:
     """Return the first sign of trouble that is too weak for a finding."""
+    stable = [name for name in (*members.voters, follower) if name is not None and not is_unstable(facts, name)]
     pauses = (recent_pause(view) for view in facts.hosts if view.server == leader)
-    if cause := next(filter(None, pauses), None) or broken_connection(facts, (*members.voters, follower)):
+    if cause := next(filter(None, pauses), None) or broken_connection(facts, stable):
         return cause  # it also delays the writes, and lets them find the database locked
     doubt, proven = facts.write_doubt, {backlog.follower for backlog in facts.backlogs}
+    if doubt is not None and doubt.kind == "loss" and _has_lossy_link(facts, follower):
+        return None  # it has a finding, and a longer watch of this one link would add nothing
     if doubt is not None and not (doubt.kind == "behind" and doubt.server in proven):
         return write_doubt(facts, doubt, leader)
     for view in facts.hosts:
@@ -171,6 +174,10 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     )
 
 
+def _has_lossy_link(facts: ClusterFacts, name: ServerName | None) -> bool:
+    return any(fault.kind == "loss" and not fault.ended and name in fault[:2] for fault in facts.link_faults)
+
+
 def _recent_outage(facts: ClusterFacts, watched: Sequence[ServerName]) -> Step | None:
     if names := [name for name in watched if is_unstable(facts, name)]:
         fault, checked = "restarted or disconnected", "log"
@@ -182,7 +189,7 @@ def _recent_outage(facts: ClusterFacts, watched: Sequence[ServerName]) -> Step |
     return Step(f"{servers(names)} {fault} moments ago", action)
 
 
-def broken_connection(facts: ClusterFacts, watched: Sequence[ServerName | None]) -> Step | None:
+def broken_connection(facts: ClusterFacts, watched: Collection[ServerName]) -> Step | None:
     """Return the doubt about a leader's Raft connection that has just ended in a check, although both ends run."""
     leadership, absent = health(facts).leader if facts.hosts else None, {found.server for found in facts.absences}
     if leadership is None or facts.end is None or leadership.leader in absent:
@@ -194,9 +201,7 @@ def broken_connection(facts: ClusterFacts, watched: Sequence[ServerName | None])
         if leader in (path.sender, path.receiver)
         if any(event.kind in ("reset", "closed") and event.place.time_ns > since_ns for event in path.events)
     }
-    if not (
-        names := [name for name in sorted(peers - absent, key=str) if name in watched and not is_unstable(facts, name)]
-    ):
+    if not (names := sorted(peers.intersection(watched) - absent, key=str)):
         return None
     return Step(
         f"a Raft connection between the leader and {servers(names)} broke moments ago",

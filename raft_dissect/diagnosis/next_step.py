@@ -460,7 +460,10 @@ def _for_address(facts: ClusterFacts, name: ServerName) -> str:
 def _for_silence(facts: ClusterFacts, absence: Absence) -> str | None:
     """Return the action for an unresponsive server, if some evidence narrows down where to look."""
     name = absence.server
-    if any(view.responds(name) for view in facts.hosts) and all(view.server != name for view in facts.hosts):
+    if any(view.server == name for view in facts.hosts):
+        is_asked = absence.evidence == "silence" and not facts.link_faults
+        return "check its log and its disk, then its connections to the others" if is_asked else None
+    if any(view.responds(name) for view in facts.hosts):
         return "run `sudo raft-dissect health` there, because it answers probes; then check the firewalls and the MTU"
     if any(name in view.unacknowledging for view in facts.hosts):
         return "check its host, the firewalls and the MTU, because TCP keeps retransmitting"

@@ -277,3 +277,25 @@ def test_members_whose_flooded_attempts_reach_no_flapping_host_are_not_cut_off()
     """At LXD's node3 of seven. The link of node1 flaps, node4 and node5 are gone, and the two spares are sound."""
     missing = {absence.server for absence in analyze(path("flapping-and-overheard")).all_clusters[0].absences}
     assert missing == {"10.77.0.4", "10.77.0.5"}
+
+
+def test_the_flooded_probes_of_other_members_do_not_show_that_a_local_rule_was_removed():
+    """At LXD's node4, which drops its own connections. node1 is switched off, and every member probes it."""
+    assert "check the outbound rules of its own firewall" in run("health", path("outbound-drop-and-flooded-probes")).out
+
+
+def test_a_member_that_gets_heartbeats_and_sends_nothing_is_told_to_check_its_disk():
+    """At member 2, whose writes fail with EIO. Those of the leader are slow."""
+    assert "server 10.77.0.2 is unresponsive: check its log and its disk" in run("health", path("own-disk-fails")).out
+
+
+def test_a_hung_voter_does_not_hide_that_the_other_one_keeps_reconnecting():
+    """Member 2 is paused, and `ss -K` aborts the connections of member 1 every 3 s."""
+    assert "between the leader and server 10.77.0.1 broke" in run("health", path("hung-and-follower-resets")).out
+
+
+def test_a_standby_stops_watching_once_it_has_found_the_loss_on_its_link():
+    """The leader drops a quarter of its inbound segments, and a spare is paused."""
+    report = analyze(path("lossy-leader.standby"))
+    assert "retransmissions" in [finding.kind for finding in report.findings]
+    assert not conditions(report)[0].has_doubts
