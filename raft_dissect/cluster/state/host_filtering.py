@@ -141,8 +141,9 @@ def _has_syn(
 ) -> bool:
     """Whether a failed probe of this host was captured. A switch also floods those of other members."""
     sources = observations.probes.unanswered_from(*probe_target(name, facts), first_ns - IN_FLIGHT_NS, last_ns)
-    foreign = (probe_target(other, facts)[0] for other, _ in facts.listed if other not in (view.server, name))
-    return bool(sources.difference(*foreign))
+    members = {canonical(host) for other, member in facts.listed if other != name for host in member.hosts}
+    own = {*map(canonical, view.facts.own.hosts if view.facts.own else ())}  # several members can share a host
+    return bool(sources - (members - own))
 
 
 def _is_remote(name: ServerName, own: ServerName, evidence: Evidence) -> bool:
