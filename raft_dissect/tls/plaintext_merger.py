@@ -101,6 +101,11 @@ class _Record:
     def size(self) -> int:
         return len(self.data) + self.missing
 
+    @property
+    def may_be_unsent(self) -> bool:
+        """Whether a later packet may carry this record. That of a record which the process has read came before it."""
+        return self.on_wire is not None and not self.on_wire.is_end and self.direction.is_carried
+
     def is_due(self, end: int) -> bool:
         """Whether a packet that ends at wire offset `end` carries or completes some of this record."""
         return self.on_wire is not None and self.on_wire.offset < end + self.on_wire.is_end
@@ -363,7 +368,7 @@ class PlaintextMerger(Packets):
                 super().put_event(item)
             elif item.is_emitted:
                 continue
-            elif item.on_wire is not None and item.direction.is_carried and not item.is_late and not is_full:
+            elif item.may_be_unsent and not item.is_late and not is_full:
                 item.is_late = True
                 self._wait(until_ns + HOLD_NS, item, len(item.data))
             else:

@@ -48,6 +48,12 @@ class Sender:
         self._wire += len(data) + OVERHEAD
         return begin, self._wire
 
+    def read(self, at: int, data: bytes) -> None:
+        """Read the peer's first record, for which no packet is captured."""
+        time_ns = START + at * MILLISECOND
+        self._release(time_ns)
+        self._carrying.put(0, time_ns, THERE, HERE, PUSH, 1, data=data, on_wire=OnWire(len(data) + OVERHEAD, True, 0))
+
     def transmit(self, at: int, begin: int, end: int, flags: int = ACK | PUSH) -> None:
         self.capture(at, self.connection.data(begin, b"\x17" * (end - begin), flags))
 
@@ -120,6 +126,16 @@ def test_a_record_that_the_kernel_sends_late_is_not_timed() -> None:
     sender.acknowledge(3002, end)
     result = sender.result()
     assert (len(result.messages), longest_round_trip(result)) == (1, 2)
+
+
+def test_a_request_that_matches_no_packet_still_precedes_its_response() -> None:
+    """Otherwise the next response would seem to acknowledge it, and the server to have a slow disk."""
+    sender = connected()
+    sender.read(100, HEARTBEAT)
+    sender.send(101, HEARTBEAT)
+    times = [packet.time_ns for packet in sender.packets()]
+    assert START + 100 * MILLISECOND in times
+    assert times == sorted(times)
 
 
 def test_each_segment_of_a_long_record_is_timed_by_its_own_ack() -> None:
