@@ -9,7 +9,7 @@ from raft_dissect.cluster.state.hosts import voters_of
 from raft_dissect.cluster.state.reinstalled import resent_since
 from raft_dissect.cluster.state.rosters import count_followers
 from raft_dissect.cluster.state.writes import current_commit_stalls, current_slow_stores, is_queueing
-from raft_dissect.cluster.thresholds import STABLE_NS
+from raft_dissect.cluster.thresholds import RECENT_NS, STABLE_NS
 from raft_dissect.diagnosis.client_doubts import awaited_handshake
 from raft_dissect.diagnosis.commits import awaits_leader, voters_in_stall
 from raft_dissect.diagnosis.findings import Step
@@ -169,7 +169,7 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
         or unaccounted_members(facts)
         or _recent_election(facts)
         or awaited_handshake(facts)
-        or _unanswered_attempts(facts, members)
+        or _unanswered_attempts(facts, members, leader)
         or _possible_member(facts, members)
     )
 
@@ -209,12 +209,18 @@ def broken_connection(facts: ClusterFacts, watched: Collection[ServerName]) -> S
     )
 
 
-def _unanswered_attempts(facts: ClusterFacts, members: Quorum) -> Step | None:
-    """Return the doubt about voters that have left an inspected member's SYNs unanswered, too briefly for a finding."""
-    since_ns, inspected = (facts.end.time_ns if facts.end else 0) - STABLE_NS, {view.server for view in facts.hosts}
-    lasting = (lost for lost in facts.unreached if lost.kind == "unanswered" and lost.times > 1 and not lost.ended)
-    tried = {lost.receiver for lost in lasting if lost.sender in inspected and lost.place.time_ns > since_ns}
+def _unanswered_attempts(facts: ClusterFacts, members: Quorum, leader: ServerName) -> Step | None:
+    """Return the doubt about voters that have left SYNs unanswered, too briefly for a finding.
+
+    While the roles are unknown, any server that the leader tries may be a voter, and its retries may be rare.
+    """
+    end_ns, inspected = facts.end.time_ns if facts.end else 0, {view.server for view in facts.hosts}
+    lasting = [lost for lost in facts.unreached if lost.kind == "unanswered" and lost.times > 1 and not lost.ended]
+    tried = {lost.receiver for lost in lasting if lost.sender in inspected and end_ns - lost.place.time_ns < STABLE_NS}
     names = [name for name in members.voters if name in tried]
+    if not names and not members.is_known:
+        recent = (lost for lost in lasting if end_ns - lost.last.time_ns < RECENT_NS)
+        names = [*dict.fromkeys(lost.receiver for lost in recent if lost.sender == leader)]
     return Step(f"connection attempts to {servers(names)} get no response", "capture for longer") if names else None
 
 

@@ -38,3 +38,15 @@ def test_a_host_that_the_configuration_lacks_leaves_it_healthy():
     for follower in (2, 3):
         script.append(1, follower, 2, (0, 0), voters).result(follower, 1, 2, 1)
     assert condition(script, range(15, 30)).state == "healthy"
+
+
+@pytest.mark.parametrize(("second", "state"), [(20, "unknown"), (2, "healthy")], ids=["recently", "long ago"])
+def test_a_running_host_that_ignores_the_leaders_syns_may_be_a_voter(second, state):
+    attempt = Connection(Address("10.0.0.1", 40000), Address("10.0.0.9", 9001))
+    syns = sent_at((1000 * second, attempt.syn()), (1000 * second + 1000, attempt.syn()))
+    clients = {
+        at: Connection(Address("10.0.0.9", 30000 + at), Address("10.0.0.1", 9001)) for at in range(0, 30_000, 900)
+    }
+    openings = sent_at(*((at, packet) for at, client in clients.items() for packet in client.opening()))
+    packets = by_time([*beat(Script(), 0, 30_000, 2, 3).packets(), *syns, *openings])
+    assert conditions(analyze(numbered(packets), ports=[9001]))[0].state == state
