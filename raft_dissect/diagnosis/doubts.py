@@ -145,8 +145,6 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     if cause := next(filter(None, pauses), None) or broken_connection(facts, stable):
         return cause  # it also delays the writes, and lets them find the database locked
     doubt, proven = facts.write_doubt, {backlog.follower for backlog in facts.backlogs}
-    if doubt is not None and doubt.kind == "loss" and members.unseen and _has_lossy_link(facts, follower):
-        return None  # it has a finding, and the state stays `unknown` however long the watch lasts
     if doubt is not None and not (doubt.kind == "behind" and doubt.server in proven):
         return write_doubt(facts, doubt, leader)
     for view in facts.hosts:
@@ -172,10 +170,6 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
         or _unanswered_attempts(facts, members, leader)
         or _possible_member(facts, members)
     )
-
-
-def _has_lossy_link(facts: ClusterFacts, name: ServerName | None) -> bool:
-    return any(fault.kind == "loss" and not fault.ended and name in fault[:2] for fault in facts.link_faults)
 
 
 def _recent_outage(facts: ClusterFacts, watched: Sequence[ServerName]) -> Step | None:

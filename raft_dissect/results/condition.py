@@ -298,7 +298,8 @@ def _returned(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:
 
 def _just_over(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:
     """Return the faults of the inspected hosts that have ended during the check. Another fault must not hide them."""
-    pauses = (recent_pause(v) for v in facts.hosts if v.server not in facts.still_missing and not v.is_often_paused)
+    running = (view for view in facts.hosts if not (view.is_paused and view.server in facts.still_missing))
+    pauses = (recent_pause(view) for view in running if not view.is_often_paused)
     routes = (finding for finding in findings if finding.kind in ("no_route", "address_missing") and finding.ended)
     named = {name for finding in findings if KINDS[finding.kind].is_direct for name in finding.servers[:1]}
     links = (lost_link(view) for view in facts.hosts if view.server not in named)
@@ -348,8 +349,11 @@ def _unsure(
         findings = [finding for finding in findings if finding.kind != "process_stalled"]
     known = known._replace(remarks=(*known.remarks, *clues(facts, findings)))
     if doubt is not None:
+        # A stand-by's own fault keeps raising doubts, but more time would not change its state.
+        own = (finding for finding in findings if follower in finding.servers and finding.severity != "note")
+        is_final = found.state == "unknown" and follower in found.members.others and any(map(is_ongoing, own))
         return _with_recent_lag(facts, known, found.members)._replace(
-            state="unknown", reason=f"{subject}, but {doubt.fault}", next_step=doubt.action, has_doubts=True
+            state="unknown", reason=f"{subject}, but {doubt.fault}", next_step=doubt.action, has_doubts=not is_final
         )
     if follower is not None and (trouble := own_statements(facts.hosts[0])):
         return known._replace(state="unknown", reason=f"{subject}, but {trouble}", next_step=capture_at(facts, found))

@@ -133,6 +133,7 @@ def ignored_requests(facts: ClusterFacts, findings: Sequence[Finding], steps: Se
     is_displaced = any(step.is_direct for step in steps)
     said = (found for found in lasting if not (is_displaced and found.kind in ("peers_down", "server_unresponsive")))
     named = {name for found in said for name in found.servers}
+    named |= {absence.server for absence in facts.absences if absence.kind == "down"}
     due = [found for found in facts.elections if end.time_ns - found.place.time_ns >= UNANSWERED_NS]
     asked = dict.fromkeys(name for found in due if found.candidate == own for name in found.requests)
     if not (names := [name for name in asked if name not in named and not facts.last_seen(name)]):

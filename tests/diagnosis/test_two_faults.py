@@ -299,3 +299,22 @@ def test_a_standby_stops_watching_once_it_has_found_the_loss_on_its_link():
     report = analyze(path("lossy-leader.standby"))
     assert "retransmissions" in [finding.kind for finding in report.findings]
     assert not conditions(report)[0].has_doubts
+
+
+def test_responses_that_a_host_without_a_carrier_left_unacknowledged_do_not_implicate_its_firewall():
+    """At LXD's node3, whose link is down for 4 s of every 6 s. The writes of node1 fail."""
+    line = run("health", path("own-link-flaps.probed")).out
+    assert "server node3 had no carrier" in line
+    assert "its own firewall" not in line
+
+
+def test_a_standby_that_is_out_of_file_descriptors_does_not_wait_for_its_listen_queue():
+    """At LXD's node3. The former leader is killed, and another stand-by is starved."""
+    (found,) = conditions(analyze(path("standby-out-of-files")))
+    assert "out of file descriptors" in found.remarks[0]
+    assert not found.has_doubts
+
+
+def test_a_voter_that_requests_votes_after_its_pauses_mentions_them():
+    """At member 1, which is stopped for 2 s at a time. The network is sound again."""
+    assert "the process of server 10.77.0.1 was paused" in run("health", path("own-pauses.campaigning")).out

@@ -37,11 +37,12 @@ def with_filtering(view: HostView, facts: ClusterFacts, evidence: Evidence, obse
         probes=tuple(found for found in probes if found[0] not in uncaptured),
         reopened=tuple(found for found in view.reopened if found[0] not in formerly),
     )
-    ignored = (name for name, is_ignored in answered.items() if is_ignored and name != view.server)
+    ignored = *view.attempts.ignored, *(name for name, is_ignored in answered.items() if is_ignored)
+    unanswerable = view.server, *view.missing_routes.peers  # without a route or a carrier, it sends no ACK either
     attempts = view.attempts._replace(
         uncaptured=tuple(name for name, is_proven in uncaptured.items() if is_proven),
         dropped_locally=_dropped_locally(view, facts, evidence),
-        ignored=tuple(dict.fromkeys((*view.attempts.ignored, *ignored))),
+        ignored=tuple(name for name in dict.fromkeys(ignored) if name not in unanswerable),
         unresolved=_unresolved(view, facts, evidence),
         undelivered=_undelivered(view, facts, evidence),
         recovered=() if view.attempts.other_mac else tuple(_recovered(view, facts, evidence, observations)),
