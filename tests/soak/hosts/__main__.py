@@ -68,7 +68,7 @@ def main() -> int:
         for job in as_completed(jobs):
             results += job.result()
             print(jobs[job], *(f"  {result}" for result in job.result()), sep="\n", flush=True)
-    verdicts = Counter(result.verdict for result in results)
+    verdicts = Counter(result.verdict for result in results if result.verdict != "note")
     print(f"\n{len(jobs)} clusters in {time.monotonic() - begun:.0f} s: {dict(verdicts)}; the captures are in {folder}")
     if times := [result.seconds for result in results if result.what.endswith("--probe")]:
         print(f"{len(times)} runs of --probe: median {median(times):.1f} s, longest {max(times):.1f} s")

@@ -45,7 +45,7 @@ class Scenario(NamedTuple):
 class Result(NamedTuple):
     what: str
     verdict: str
-    """`ok`, `FALSE`, `MISSED`, `LATE` or `ERROR`."""
+    """`ok`, `FALSE`, `MISSED`, `LATE` or `ERROR`; `note` for what was done to the cluster."""
     output: str
     seconds: float = 0.0
 

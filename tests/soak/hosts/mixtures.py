@@ -156,7 +156,7 @@ def _victim(lab: Lab, step: Step, faulty: set[int], chance: random.Random) -> in
 def _expect(lab: Lab, kinds: dict[int, str], option: str) -> None:
     """`kinds` has the last thing that happened to each victim. A stand-by may replace one during the check."""
     before, check, after = _roles(lab), lab.check(option), _roles(lab)
-    lab.results.append(Result("polls", "ok", f"{before[1:]}, then {after[1:]}"))
+    lab.results.append(Result("polls", "note", f"{before[1:]}, then {after[1:]}"))
     faulty = {host for host, kind in kinds.items() if kind not in _PASSING}
     voters = faulty.intersection(before.voters, after.voters)
     is_led = (
@@ -169,15 +169,15 @@ def _expect(lab: Lab, kinds: dict[int, str], option: str) -> None:
 
 def _play(seed: int, steps: list[Step], lab: Lab) -> None:
     chance, kinds = random.Random(f"victims {seed}"), {}
-    lab.results.append(Result("surroundings", "ok", str(lab.situation.plan.surroundings)))
+    lab.results.append(Result("surroundings", "note", str(lab.situation.plan.surroundings)))
     for step in steps:
         clock.sleep(step.pause)
         host = _victim(lab, step, {host for host, kind in kinds.items() if kind not in _PASSING}, chance)
-        lab.results.append(Result("step", "ok", f"after {step.pause} s: {step.kind} at {host}; {_roles(lab)[1:]}"))
+        lab.results.append(Result("step", "note", f"after {step.pause} s: {step.kind} at {host}; {_roles(lab)[1:]}"))
         _FAULTS[step.kind](lab, host)
         kinds[host] = step.kind
     clock.sleep(arrival := chance.choice(_ARRIVAL_SECONDS))
-    lab.results.append(Result("step", "ok", f"after {arrival} s: the operator arrives"))
+    lab.results.append(Result("step", "note", f"after {arrival} s: the operator arrives"))
     _expect(lab, kinds, chance.choice(("--probe", "--quiet")))
 
 
