@@ -108,7 +108,18 @@ _ALWAYS = {
 }
 """By law: parts of the names of the captures that are in every sample, because each tests a rule of its own."""
 _EXCEPTIONS = {
-    "drops": {"without its SYN, a probe counts as evidence of the same fault": ("services/drops-long-packets.pcapng",)},
+    "prefix": {
+        "closed connections mean `down` at first, but prove no restart": ("services/gone-and-restarting.pcapng",),
+        "a peer seems lost just after the local carrier returns": ("services/own-link-flaps.probed.pcapng",),
+    },
+    "drops": {
+        "without its SYN, a probe counts as evidence of the same fault": ("services/drops-long-packets.pcapng",),
+        "only the dropped packets show that the server without descriptors sends, but accepts nothing": (
+            "services/candidate-out-of-files.pcapng",
+            "services/leader-out-of-files-and-gone.pcapng",
+        ),
+        "only the dropped packets show the start after the last inspection": ("services/own-restart.follower.pcapng",),
+    },
     "IPv6": {
         "only IPv4 tells these retransmissions from capture duplicates": ("services/blocking-switch.follower.pcapng",)
     },
