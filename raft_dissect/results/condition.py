@@ -44,7 +44,7 @@ from raft_dissect.util.reprs import brief, counts
 from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection, Iterable, Sequence
 
     from raft_dissect.cluster.facts import Absence, ClusterFacts, Leadership, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
@@ -314,10 +314,15 @@ def _unheard(facts: ClusterFacts, found: Health, findings: Sequence[Finding]) ->
     return [f"no Raft response was seen from {servers(names)}"] if names and is_at_leader else []
 
 
+def _affected(findings: Iterable[Finding]) -> set[ServerName]:
+    """Return the faulty servers, and both ends of each faulty link. Further servers of a finding only observed it."""
+    return {name for found in findings for name in found.servers[: 2 if KINDS[found.kind].subject == "link" else 1]}
+
+
 def _slow_followers(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
     """Name the slow followers that have no other fault. A faulty leader makes every follower seem slow."""
     faults = (finding for finding in findings if is_ongoing(finding) and KINDS[finding.kind].subject != "writes")
-    named = {name for found in faults for name in found.servers[: 2 if KINDS[found.kind].subject == "link" else 1]}
+    named = _affected(faults)
     named |= {view.server for view in facts.hosts if view.server is not None and view.reads_late}
     is_path_named = bool(slow_path(facts, findings))
     return [
@@ -350,8 +355,8 @@ def _unsure(
     known = known._replace(remarks=(*known.remarks, *clues(facts, findings)))
     if doubt is not None:
         # A stand-by's own fault keeps raising doubts, but more time would not change its state.
-        own = (finding for finding in findings if follower in finding.servers and finding.severity != "note")
-        is_final = found.state == "unknown" and follower in found.members.others and any(map(is_ongoing, own))
+        faults = (finding for finding in findings if is_ongoing(finding) and finding.severity != "note")
+        is_final = found.state == "unknown" and follower in _affected(faults).intersection(found.members.others)
         return _with_recent_lag(facts, known, found.members)._replace(
             state="unknown", reason=f"{subject}, but {doubt.fault}", next_step=doubt.action, has_doubts=not is_final
         )

@@ -318,3 +318,8 @@ def test_a_standby_that_is_out_of_file_descriptors_does_not_wait_for_its_listen_
 def test_a_voter_that_requests_votes_after_its_pauses_mentions_them():
     """At member 1, which is stopped for 2 s at a time. The network is sound again."""
     assert "the process of server 10.77.0.1 was paused" in run("health", path("own-pauses.campaigning")).out
+
+
+def test_a_stopped_spare_does_not_end_the_watch_of_a_standby_that_is_in_doubt():
+    """At the sound stand-by 10.77.0.1, whose heartbeats pause for 2 s. The former leader is stopped."""
+    assert conditions(analyze(path("standby-in-doubt-and-spare-down")))[0].has_doubts

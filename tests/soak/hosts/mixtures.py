@@ -1,7 +1,8 @@
 """Scenarios drawn from a seed: up to three independent faults and changes of membership, of which some have ended.
 
 No scenario says what such a mixture must look like, so the judge asks for less: no blame for a sound member, no
-`healthy` while a voter is faulty, no `no leader` while all voters are sound and have one, and a faulty voter's name.
+`healthy` while a voter does not work at all, and no `no leader` under sound voters that have one. A sound member must
+name a faulty one or refer to the leader. The cause is not judged.
 """
 
 from __future__ import annotations
