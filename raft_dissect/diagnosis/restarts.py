@@ -45,9 +45,16 @@ def _restarts(facts: ClusterFacts, outages: Sequence[Absence]) -> list[Absence]:
         for outage in outages
         if outage.evidence != "closed"
         or facts.estimated
+        or _awaits_proof(facts, outage)
         or _cost_the_leadership(facts, outage)
         or proven.touch(outage.begun.time_ns, (outage.ended or outage.begun).time_ns + SECOND_NS)
     ]
+
+
+def _awaits_proof(facts: ClusterFacts, outage: Absence) -> bool:
+    """Whether a server was away for over a second, and has sent no message since. The next could refute an exit."""
+    seen = facts.last_seen(outage.server)
+    return seen is not None and seen < outage.begun and seconds_of(facts, outage) > TOGETHER_NS / SECOND_NS
 
 
 def _cost_the_leadership(facts: ClusterFacts, outage: Absence) -> bool:

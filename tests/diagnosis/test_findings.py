@@ -138,7 +138,8 @@ def test_a_cluster_without_trouble_has_no_findings() -> None:
 )
 def test_a_server_that_lost_all_connections_restarted_only_if_its_port_was_closed(evidence: str, text: str) -> None:
     times = tuple(Absence(1, "down", at(t), at(t), at(end), evidence=evidence) for t, end in ((10, 11), (20, 22)))
-    assert only(NOTHING._replace(absences=times)).text == text
+    seen_later = tuple(known._replace(last_seen=at(30)) for known in NOTHING.servers)
+    assert only(NOTHING._replace(absences=times, servers=seen_later)).text == text
 
 
 def test_a_leaderless_period_names_its_duration_and_the_leaders_before_and_after() -> None:

@@ -59,12 +59,14 @@ _ALWAYS = {
         "drops-long-packets",
         "excluded-by-icmp.probed",
         "frozen-sole-voter",
+        "gone-and-restarting",
         "leader-path-blocked",
         "leaders-crash",
         "locked-without-leader",
         "lossy-leader.probed",
         "mid-transfer.follower",
         "outbound-icmp",
+        "own-link-flaps.probed",
         "peer-firewall-resets",
         "restart-with-leader",
         "syns-reset.probed",
@@ -101,6 +103,9 @@ _ALWAYS = {
         "lossy-leader.probed",
         "peer-address-on-leader",
         "periodic-lock",
+        "candidate-out-of-files",
+        "leader-out-of-files-and-gone",
+        "own-restart.follower",
         "own-rule-lifted.peer-gone",
         "resets-own-syns",
         "route-just-restored",
@@ -108,17 +113,8 @@ _ALWAYS = {
 }
 """By law: parts of the names of the captures that are in every sample, because each tests a rule of its own."""
 _EXCEPTIONS = {
-    "prefix": {
-        "closed connections mean `down` at first, but prove no restart": ("services/gone-and-restarting.pcapng",),
-        "a peer seems lost just after the local carrier returns": ("services/own-link-flaps.probed.pcapng",),
-    },
     "drops": {
         "without its SYN, a probe counts as evidence of the same fault": ("services/drops-long-packets.pcapng",),
-        "only the dropped packets show that the server without descriptors sends, but accepts nothing": (
-            "services/candidate-out-of-files.pcapng",
-            "services/leader-out-of-files-and-gone.pcapng",
-        ),
-        "only the dropped packets show the start after the last inspection": ("services/own-restart.follower.pcapng",),
     },
     "IPv6": {
         "only IPv4 tells these retransmissions from capture duplicates": ("services/blocking-switch.follower.pcapng",)

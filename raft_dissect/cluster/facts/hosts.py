@@ -165,6 +165,8 @@ class HostView(NamedTuple):
     """The peers that have behaved like those of `unanswering` for a second, which is too short to be sure."""
     has_exited: bool = False
     """Whether the trace shows that the local process exited after the inspection, which may have met its shutdown."""
+    has_started: bool = False
+    """Whether the trace shows a process that started after the inspection, and is still running."""
 
     @property
     def misled(self) -> tuple[ServerName, ...]:
@@ -195,6 +197,12 @@ class HostView(NamedTuple):
     def is_paused(self) -> bool:
         """Whether the local server's process exists, but is stopped or frozen."""
         return self.facts.is_paused
+
+    @property
+    def admits_nobody(self) -> bool:
+        """Whether the local server has no inbound connection, and no file descriptor with which to accept one."""
+        process = self.facts.process
+        return process is not None and process.is_out_of_files and not process.is_contacted
 
     @property
     def is_loop_blocked(self) -> bool:

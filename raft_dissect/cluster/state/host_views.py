@@ -88,11 +88,12 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
     )
     earlier = tuple(found for found, place in inspection.earlier if end_ns - place.time_ns < RECENT_NS)
     view = HostView(own, facts, inspection.first, inspection.place, probes, reopened=reopened, earlier=earlier)
-    later = (event for server, event in evidence.lifecycle if server == own and event.place > inspection.place)
+    later = [event.kind for server, event in evidence.lifecycle if server == own and event.place > inspection.place]
     histories = _histories(facts, names)
     round_trips = ((name, history.round_trip_ms / 1000) for name, history in histories.items())
     return view._replace(
-        has_exited=any(event.kind == "exited" for event in later),
+        has_exited="exited" in later,
+        has_started=later[-1:] == ["started"],
         young_seconds=young_seconds,
         last_denied_ns=tuple((names[at], time_ns) for at, time_ns in inspection.last_denied_ns if at in names),
         last_stalled=tuple((names[address], last) for address, last in inspection.last_stalled if address in names),

@@ -25,7 +25,9 @@ def inspected(facts: ClusterFacts, name: ServerName) -> Iterator[Episode]:
     """Yield an episode for each inspection or probe that found a server missing."""
     for view in facts.hosts:
         place = view.place
-        if name == view.server and (view.is_stopped or view.is_paused) and (facts.last_seen(name) or place) <= place:
+        # A server with a damaged directory may be restarted, but exits at once.
+        is_back = (facts.last_seen(name) or place) > place or (view.has_started and not view.facts.is_damaged)
+        if name == view.server and (view.is_stopped or view.is_paused) and not is_back:
             state = attempts("process exited" if view.is_stopped else "process paused")
             yield Episode(name, state, place, place, None, "host")
         if name in view.unanswering:

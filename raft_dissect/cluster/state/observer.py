@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, Election, Rebinding, ServerName, Silence, Unreached
+    from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.causes import Episode
     from raft_dissect.cluster.state.links import Outage
@@ -108,7 +109,9 @@ def observable(first: Place, last: Place, evidence: Evidence, least_ns: int = 0)
 def observable_attempts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
     """Return the facts without the attempts that their own host blocked, or whose responses the capture may lack."""
     for view in facts.hosts:
-        sent = (lost for lost in facts.unreached if not view.attempts.is_blocked_locally(lost))
+        sent = (
+            lost for lost in facts.unreached if not (view.attempts.is_blocked_locally(lost) or _was_unsent(lost, view))
+        )
         facts = facts._replace(unreached=tuple(sent))
     facts = facts._replace(unreached=without_overheard(facts, evidence))
     if facts.silences and not facts.estimated:
@@ -122,6 +125,13 @@ def observable_attempts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts
             ),
         )
     return _without_dropped(facts, evidence) if evidence.has_drops else facts
+
+
+def _was_unsent(failure: Unreached, view: HostView) -> bool:
+    """Whether a host's kernel reports an attempt that it began before its route or its carrier was back."""
+    peers, _, ended, _ = view.missing_routes
+    is_own = (failure.sender, failure.kind) == (view.server, "unreachable") and failure.receiver in peers
+    return is_own and ended is not None and failure.last.time_ns - thresholds.BLOCKED_NS < ended.time_ns
 
 
 def _awaits_reassembly(silence: Silence, facts: ClusterFacts, evidence: Evidence) -> bool:

@@ -302,6 +302,8 @@ class _Server:
 
         What another peer fails to deliver only keeps the observer a suspect.
         """
+        if gap.until is None and any(view.server == sender and view.admits_nobody for view in self._facts.hosts):
+            return False
         inbound = (lost for lost in self._facts.unreached if lost.receiver == sender and not lost.ended)
         links = (link for link in self._evidence.links(sender) if link[:2] == (self._name, sender))
         is_connected = any(held.end is None for link in links for held in link.connections.open)
@@ -349,7 +351,8 @@ class _Server:
     def _unanswered_handshake(self, gap: SilentPeriod) -> Place | None:
         since_ns = self._evidence.since_ns if gap.since is None else gap.since.time_ns + 1
         stalled = self._evidence.at_port(self._name, "stalled")
-        return stalled.within(since_ns, (gap.until or self._end).time_ns - thresholds.HANDSHAKE_NS)
+        seen = observable(Place(since_ns, 0), gap.until or self._end, self._evidence, thresholds.HANDSHAKE_NS)
+        return seen and stalled.within(seen[0].time_ns, seen[1].time_ns - thresholds.HANDSHAKE_NS)
 
     def _vanished(self, last_sent: Place) -> Episode | None:
         """Return an episode if the server's Raft traffic stopped, and then its host's TCP keep-alives stopped too."""
