@@ -119,6 +119,8 @@ def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None,
             parent.sendall(encode_facts(_with_load(facts, server, readings[0])) + b"\n")
         if probes:
             facts = facts._replace(probes=probe(facts.members, api=api))
+            # The counters must include a carrier loss during the probes, which makes their failures meaningless.
+            facts = facts._replace(counters=with_addresses(facts, server).counters)
             parent.sendall(encode_facts(_with_load(facts, server, readings[0])) + b"\n")
 
     appends, suspended_at = SlowAppends(), -math.inf

@@ -46,6 +46,12 @@ def test_a_link_that_goes_down_once_is_a_doubt_and_twice_a_fault(health, options
     assert (line.partition(":")[0], words in line) == (state, True)
 
 
+@pytest.mark.parametrize(("total", "is_named"), [(1, True), (2, False)])
+def test_a_probe_during_which_the_own_link_went_down_says_nothing_about_the_peer(health, total, is_named):
+    line = health(*counting(2, {1: "responded", 3: "timeout"}, carrier_losses=total), packets=FOLLOWING)
+    assert ("server node3 cannot be reached" in line) == is_named, line
+
+
 def test_the_totals_of_another_interface_are_no_increase(health):
     assert health(*counting(ifindex=3, carrier_losses=4)).startswith("healthy")
 

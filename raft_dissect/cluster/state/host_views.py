@@ -26,6 +26,9 @@ if TYPE_CHECKING:
     from raft_dissect.values import Member, Place
     from raft_dissect.values.host import HostFacts, Inspection, PeerHistory
 
+_UNANSWERED = ("timeout", "unreachable", "stalled")
+"""The outcomes of a probe during which the prober's own link fails."""
+
 
 def host_views(facts: ClusterFacts, evidence: Evidence, inspected: Inspected) -> tuple[HostView, ...]:
     """Return a view for each inspection; `facts.listed` and `facts.rebindings` must already be set."""
@@ -122,11 +125,13 @@ def _attributed(view: HostView, facts: ClusterFacts, evidence: Evidence, observa
     losses = (loss for _, _, route in observations.all_routes() for loss in route.losses)
     is_lossy = any(view.place.time_ns - loss.place.time_ns <= RECENT_NS for loss in losses)
     view = view._replace(without_port=tuple(name for name, probe in view.probes if probe.outcome == "no_port"))
+    has_lost_carrier = view._replace(earlier=view.earlier[-1:]).recent_counts.carrier_losses > 0
     probes = tuple(
         (name, probe)
         for name, probe in view.probes
         if name not in (*view.without_port, *view.misled)
         if probe.outcome == "responded" or (name not in unrouted and rebound.isdisjoint((name, view.server)))
+        if not (has_lost_carrier and name != view.server and probe.outcome in _UNANSWERED)
         if not (probe.outcome in ("timeout", "stalled") and is_lossy and _may_be_loss(facts, view, name, evidence))
     )
     return view._replace(
