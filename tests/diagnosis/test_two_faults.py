@@ -323,3 +323,11 @@ def test_a_voter_that_requests_votes_after_its_pauses_mentions_them():
 def test_a_stopped_spare_does_not_end_the_watch_of_a_standby_that_is_in_doubt():
     """At the sound stand-by 10.77.0.1, whose heartbeats pause for 2 s. The former leader is stopped."""
     assert conditions(analyze(path("standby-in-doubt-and-spare-down")))[0].has_doubts
+
+
+@pytest.mark.parametrize("name", ["leader-keeps-pausing", "leader-keeps-pausing.follower"])
+def test_a_follower_that_requests_votes_whenever_its_leader_stalls_is_not_blamed(name):
+    """Each write blocks the leader for 900 ms, twice the election timeout. 10.77.1.1 drops its outbound packets."""
+    line = run("health", path(name)).out
+    assert line.startswith("degraded: server 10.77.2.2 is leader")
+    assert "10.77.4.4 is" not in line
