@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.findings import SEVERITIES, Effect, Finding
-from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
+from raft_dissect.diagnosis.kinds import KINDS, affected, is_ongoing
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -81,7 +81,9 @@ def _apart(cause: Finding, finding: Finding) -> tuple[int, int]:
 
 def _explains(cause: Finding, finding: Finding) -> bool:
     """Whether a finding is an effect of `cause`: it concerns the same server, and began during the cause."""
-    if not set(cause.servers) & set(finding.servers):
+    # A server that observes one fault can have another on a different link, which must stay visible while it lasts.
+    is_of_link = len(finding.servers) > 1 and is_ongoing(finding)
+    if {*finding.servers}.isdisjoint(affected(cause) if is_of_link else cause.servers):
         return False
     # Never list an ongoing finding under a cause that has ended.
     if is_ongoing(finding) and not KINDS[finding.kind].recurs:

@@ -38,7 +38,7 @@ from raft_dissect.diagnosis.findings import SEVERITIES, Step
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-    from raft_dissect.cluster.facts import ClusterFacts
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.diagnosis.findings import Effect, Finding
     from raft_dissect.values import Place
@@ -761,6 +761,12 @@ def is_ongoing(finding: Finding) -> bool:
     """Whether a finding is known to be ongoing at the end of the capture."""
     parts: tuple[Finding | Effect, ...] = (finding, *finding.effects)
     return finding.severity != "note" and any(KINDS[part.kind].tracks_end and part.ended is None for part in parts)
+
+
+def affected(finding: Finding) -> tuple[ServerName, ...]:
+    """Return the servers that have a fault. The further servers of a finding only observed it."""
+    kind = KINDS[finding.kind]
+    return finding.servers if kind.of_cluster or kind.subject in ("link", "peers") else finding.servers[:1]
 
 
 def rank(finding: Finding) -> tuple[bool, bool, int, tuple[Place, ...]]:

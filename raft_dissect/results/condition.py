@@ -22,7 +22,7 @@ from raft_dissect.diagnosis.doubts import (
 )
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import peer_routes, short_uptimes, stuck_connections, unusual_paths
-from raft_dissect.diagnosis.kinds import KINDS, is_ongoing, rank
+from raft_dissect.diagnosis.kinds import KINDS, affected, is_ongoing, rank
 from raft_dissect.diagnosis.load import burdens
 from raft_dissect.diagnosis.next_step import capture_at, clues, is_stuck, just_back, next_steps, remarks, slow_path
 from raft_dissect.diagnosis.upgrades import unaccounted_members
@@ -315,8 +315,7 @@ def _unheard(facts: ClusterFacts, found: Health, findings: Sequence[Finding]) ->
 
 
 def _affected(findings: Iterable[Finding]) -> set[ServerName]:
-    """Return the faulty servers, and both ends of each faulty link. Further servers of a finding only observed it."""
-    return {name for found in findings for name in found.servers[: 2 if KINDS[found.kind].subject == "link" else 1]}
+    return {name for finding in findings for name in affected(finding)}
 
 
 def _slow_followers(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:

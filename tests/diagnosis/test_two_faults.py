@@ -331,3 +331,10 @@ def test_a_follower_that_requests_votes_whenever_its_leader_stalls_is_not_blamed
     line = run("health", path(name)).out
     assert line.startswith("degraded: server 10.77.2.2 is leader")
     assert "10.77.4.4 is" not in line
+
+
+def test_a_firewall_at_one_peer_does_not_explain_the_resets_on_the_link_to_another():
+    """At node2, whose connections `ss -K` aborts every 3 s. node5 leads, and node1 drops the cluster's port."""
+    line = run("health", path("firewall-and-resets")).out
+    assert line.startswith("degraded")
+    assert "connections between servers node5.lab.test and node2.lab.test were closed or reset" in line
