@@ -338,3 +338,8 @@ def test_a_firewall_at_one_peer_does_not_explain_the_resets_on_the_link_to_anoth
     line = run("health", path("firewall-and-resets")).out
     assert line.startswith("degraded")
     assert "connections between servers node5.lab.test and node2.lab.test were closed or reset" in line
+
+
+def test_a_peer_whose_link_flaps_is_not_said_to_be_behind_a_firewall():
+    """At LXD's leader. The link of node3 is down for 4 s of every 6 s."""
+    assert "server node3 cannot be reached from server node2" in run("health", path("peer-link-flaps")).out

@@ -356,6 +356,8 @@ def _is_selective(outage: Outage, evidence: Evidence) -> bool:
     last_ns = last.time_ns - thresholds.TOGETHER_NS if outage.ended else evidence.end.time_ns
     if evidence.drops.within(first_ns - thresholds.RETRY_NS, last_ns):
         return False  # retransmitted data looks new after a gap in the capture
+    if _has_vanished_since(outage, evidence):
+        return False
     sender, receiver = outage.sender, outage.receiver
     served = evidence.fresh_responses(sender, receiver).within(first_ns, last_ns)
     # The sender's own response may be lost like its attempts. Only the next request shows that it has arrived.
@@ -364,6 +366,15 @@ def _is_selective(outage: Outage, evidence: Evidence) -> bool:
     refused = evidence.at_port(receiver, "refused", sender) | evidence.at_port(sender, "refused", receiver)
     answered = evidence.fresh_responses(receiver, sender) | refused
     return answered.within(first_ns, last_ns) is not None or _raft_flows(outage, evidence)
+
+
+def _has_vanished_since(outage: Outage, evidence: Evidence) -> bool:
+    """Whether the receiver's host has fallen silent in mid-connection since, as on a flapping link."""
+    heard = evidence.packets(outage.receiver).last_until(evidence.end.time_ns) or outage.first
+    stalled = (
+        lost for lost in outage.of_kind("unacknowledged") if not lost.ended and lost.place > heard > outage.first
+    )
+    return any(lost.times >= thresholds.MIN_REFUSALS for lost in stalled)
 
 
 def _attempts(failures: Iterable[Unreached]) -> int:
