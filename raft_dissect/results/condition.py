@@ -35,6 +35,7 @@ from raft_dissect.results.leaderless import (
     leader_pause,
     probed_quorum,
     to_missing_voters,
+    unanswered_candidates,
     why_no_leader_is_seen,
 )
 from raft_dissect.results.members import MemberState, member_states
@@ -256,7 +257,11 @@ def _leader_unknown(
     warnings = [lost for view in facts.hosts if (lost := probed_quorum(facts, view, known.members))]
     if steps and steps[0].is_direct and any(is_waiting_voter(facts, view) for view in facts.hosts):
         warnings.append(Step("this member sees no leader", ""))
-    hidden = (*ignored_requests(facts, findings, steps), *_returned(facts, findings)) if steps else (Step("", advice),)
+    silent = *ignored_requests(facts, findings, steps), *unanswered_candidates(facts, findings)
+    if steps:
+        hidden = *silent, *_returned(facts, findings)
+    else:  # a clue or a finding is more specific than a mere silence
+        hidden = Step("", advice), *(() if hints or any(map(is_ongoing, findings)) else silent)
     steps = [step._replace(fault="") if step.fault == reason else step for step in steps]  # say it once
     step = joined("; ", (_joined((*steps, *hidden, *warnings[:1])) or advice, *known.remarks))
     return known._replace(reason=reason, next_step=step, remarks=tuple(hints))

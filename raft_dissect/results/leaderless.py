@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.hosts import has_responding_quorum, lacks_address, reaches_a_peer, voters_of
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.thresholds import JUST_NOW_NS, UNANSWERED_NS
+from raft_dissect.diagnosis.doubts import lost_link
 from raft_dissect.diagnosis.findings import Step
-from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
+from raft_dissect.diagnosis.kinds import KINDS, affected, is_ongoing
 from raft_dissect.diagnosis.leaderless import outdated_roles
 from raft_dissect.diagnosis.next_step import receiving
 from raft_dissect.diagnosis.words import server, servers
@@ -127,12 +129,13 @@ def ignored_requests(facts: ClusterFacts, findings: Sequence[Finding], steps: Se
     """
     own, end, lasting = facts.vantage, facts.end, [*filter(is_ongoing, findings)]
     is_faulty = any(KINDS[found.kind].is_direct and found.servers[:1] == (own,) for found in lasting)
+    is_faulty = is_faulty or any(map(lost_link, facts.hosts))
     if not facts.hosts or end is None or is_faulty or facts.may_have_dropped_heartbeats:
         return []
     # Only direct findings displace the summary of all lost peers.
     is_displaced = any(step.is_direct for step in steps)
     said = (found for found in lasting if not (is_displaced and found.kind in ("peers_down", "server_unresponsive")))
-    named = {name for found in said for name in found.servers}
+    named = {name for found in said for name in (found.servers if own in affected(found) else affected(found))}
     named |= {absence.server for absence in facts.absences if absence.kind == "down"}
     due = [found for found in facts.elections if end.time_ns - found.place.time_ns >= UNANSWERED_NS]
     asked = dict.fromkeys(name for found in due if found.candidate == own for name in found.requests)
@@ -140,6 +143,33 @@ def ignored_requests(facts: ClusterFacts, findings: Sequence[Finding], steps: Se
         return []
     action = "run `health` there, and check the firewalls in both directions"
     return [Step(f"the vote requests to {servers(names)} get no response", action)]
+
+
+def unanswered_candidates(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:
+    """Name an inspected voter that gets vote requests, but sends no Raft message, although its connections work.
+
+    C-Raft stops responding after it fails to persist an entry or a vote, while its process keeps serving clients.
+    """
+    own, end = facts.vantage, facts.end
+    if len(facts.hosts) != 1 or own not in voters_of(facts) or end is None or facts.last_seen(own):
+        return []
+    named = {name for finding in findings if is_ongoing(finding) for name in affected(finding)}
+    failing = {lost.receiver for lost in facts.unreached} | {*dict(facts.hosts[0].awaited)}
+    due = (found for found in facts.elections if end.time_ns - found.place.time_ns >= UNANSWERED_NS)
+    rounds = Counter(
+        found.candidate for found in due if own in found.requests and found.candidate not in named | failing
+    )
+    names = [name for name, count in rounds.items() if count > 1]
+    # Attempts that wait for their timeout can delay all further connections of a server.
+    is_dialling = any(lost.sender == own and lost.kind != "refused" for lost in facts.unreached)
+    if own in named or is_dialling or not names or facts.may_have_dropped_heartbeats:
+        return []
+    return [
+        Step(
+            f"{server(own)} gets vote requests from {servers(names)}, but sends no Raft message",
+            f"check its log for a storage error, then its connections to {servers(names)}",
+        )
+    ]
 
 
 def is_broken_voter(facts: ClusterFacts, view: HostView, findings: Sequence[Finding]) -> bool:

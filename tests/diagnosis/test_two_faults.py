@@ -343,3 +343,22 @@ def test_a_firewall_at_one_peer_does_not_explain_the_resets_on_the_link_to_anoth
 def test_a_peer_whose_link_flaps_is_not_said_to_be_behind_a_firewall():
     """At LXD's leader. The link of node3 is down for 4 s of every 6 s."""
     assert "server node3 cannot be reached from server node2" in run("health", path("peer-link-flaps")).out
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        # The writes of 10.77.0.2 fail with EIO, and 10.77.0.3 drops its outbound packets.
+        ("mute-voter", "server 10.77.0.2 gets vote requests from server 10.77.0.1, but sends no Raft message"),
+        ("mute-voter.candidate", "the vote requests to servers 10.77.0.2 and 10.77.0.3 get no response"),
+        # At LXD's node1. The writes of node4 fail, and the leader is unplugged.
+        ("gone-and-mute-voter", "the vote requests to server node4 get no response"),
+    ],
+)
+def test_a_voter_that_ignores_vote_requests_after_a_storage_error_is_named(name, expected):
+    assert expected in run("health", path(name)).out
+
+
+def test_a_member_whose_connection_attempts_hang_is_not_suspected_of_a_storage_error():
+    """The healthy fd77::1 does not get round to responding to a candidate, because it cannot resolve fd77::2."""
+    assert "storage error" not in run("health", path("peer-sends-no-icmpv6")).out
