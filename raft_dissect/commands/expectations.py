@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 
 def needs_long_watch(report: Report, conditions: tuple[Condition, ...]) -> bool:
     """Whether an event is due that justifies as long a watch as a doubt does."""
-    return any(awaits(report, conditions) for awaits in (awaits_election, awaits_outage, awaits_spare, awaits_voter))
+    reasons = awaits_election, awaits_outage, awaits_spare, awaits_voter, awaits_catch_up
+    return any(awaits(report, conditions) for awaits in reasons)
 
 
 def needs_more_time(report: Report, conditions: tuple[Condition, ...], *, is_hurried: bool) -> bool:
@@ -105,6 +106,15 @@ def awaits_voter(report: Report, conditions: tuple[Condition, ...]) -> bool:
         for view in facts.hosts
         if found.members and view.server == found.leader
         for name in (*dict(view.unconnected), *view.unacknowledging)
+    )
+
+
+def awaits_catch_up(report: Report, conditions: tuple[Condition, ...]) -> bool:
+    """Whether a voter lags behind a leader that was only just elected. It will soon catch up, or show why it cannot."""
+    return any(
+        found.members.behind and facts.end.time_ns - found.since.time_ns < STABLE_NS
+        for found, facts in zip(conditions, report.all_clusters, strict=False)
+        if found.members and found.leader and found.since and facts.hosts and facts.end
     )
 
 

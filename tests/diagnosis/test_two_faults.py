@@ -3,7 +3,7 @@
 import pytest
 
 from raft_dissect.api import analyze
-from raft_dissect.commands.expectations import may_have_second_fault
+from raft_dissect.commands.expectations import awaits_catch_up, may_have_second_fault
 from raft_dissect.results.condition import conditions
 from tests.support.build import rewriting
 from tests.support.drive.command import run
@@ -362,3 +362,10 @@ def test_a_voter_that_ignores_vote_requests_after_a_storage_error_is_named(name,
 def test_a_member_whose_connection_attempts_hang_is_not_suspected_of_a_storage_error():
     """The healthy fd77::1 does not get round to responding to a candidate, because it cannot resolve fd77::2."""
     assert "storage error" not in run("health", path("peer-sends-no-icmpv6")).out
+
+
+@pytest.mark.parametrize(("name", "continues"), [("lag-after-election", True), ("down-and-unwritable", False)])
+def test_a_check_waits_for_a_voter_that_has_only_just_rejected_the_entries_of_a_new_leader(name, continues):
+    """One voter is down in both. In the first, the election was a second ago, and large packets are lost."""
+    report = analyze(path(name))
+    assert awaits_catch_up(report, conditions(report)) == continues
