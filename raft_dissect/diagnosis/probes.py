@@ -17,7 +17,7 @@ from raft_dissect.cluster.state.hosts import (
     may_be_electing,
     voters_of,
 )
-from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS, possible_successors
 from raft_dissect.diagnosis.blocked import exclusions
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import FULL_SIZED_PING, listed, quorum_impact, server, servers
@@ -215,6 +215,8 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
         return None  # its link works, and the absences name the voters
     if found.leader is None and len({*voters} - {*failed} | _respondents(facts, view)) < majority(len(voters)):
         otherwise = "only this member is cut off" if is_silent else "the network is partitioned"
+        if possible_successors(facts, found.members) and not facts.leaders:
+            otherwise += ", or the others have new voters"
         doubt = "" if found.state == "no_leader" else f" unless {otherwise}"
         fault = "gets no response from" if failed == unreached else "cannot connect to"
         summary = f"{_origin(view)} {fault} {servers(failed)}, so quorum is lost{doubt}"

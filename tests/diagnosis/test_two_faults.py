@@ -369,3 +369,8 @@ def test_a_check_waits_for_a_voter_that_has_only_just_rejected_the_entries_of_a_
     """One voter is down in both. In the first, the election was a second ago, and large packets are lost."""
     report = analyze(path(name))
     assert awaits_catch_up(report, conditions(report)) == continues
+
+
+def test_a_member_that_has_missed_a_promotion_does_not_rule_it_out():
+    """At LXD's node4, which loses large packets. Of its voters, node2 was replaced, and then node1 was stopped."""
+    assert "or the others have new voters" in run("health", path("stale-roles.probed")).out
