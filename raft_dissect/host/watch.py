@@ -118,9 +118,7 @@ def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None,
         if is_first or not probes:
             parent.sendall(encode_facts(_with_load(facts, server, readings[0])) + b"\n")
         if probes:
-            facts = facts._replace(probes=probe(facts.members, api=api))
-            # The counters must include a carrier loss during the probes, which makes their failures meaningless.
-            facts = facts._replace(counters=with_addresses(facts, server).counters)
+            facts = _after_probes(facts._replace(probes=probe(facts.members, api=api)), server)
             parent.sendall(encode_facts(_with_load(facts, server, readings[0])) + b"\n")
 
     appends, suspended_at = SlowAppends(), -math.inf
@@ -145,6 +143,14 @@ def _has_news(appends: SlowAppends, known_stalls: int, unsuspended: LocalServer 
     """
     is_slow = known_stalls < 2 <= len(appends.milliseconds)
     return is_slow or (unsuspended is not None and is_suspended(unsuspended.pid))
+
+
+def _after_probes(facts: HostFacts, server: LocalServer | None) -> HostFacts:
+    """Add a carrier loss or a pause that began during the probes. They take seconds, and may end the watch."""
+    process = facts.process
+    if server is not None and process is not None and is_suspended(server.pid):
+        process = process._replace(is_paused=True)
+    return facts._replace(process=process, counters=with_addresses(facts, server).counters)
 
 
 def _with_load(facts: HostFacts, server: LocalServer | None, since: Counters | None) -> HostFacts:

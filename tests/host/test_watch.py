@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 from raft_dissect.host import watch
 from raft_dissect.host.process import SlowAppends
+from raft_dissect.values.host import HostFacts, ServerProcess
 
 
 def test_the_pause_ends_with_the_stall_that_proves_a_slow_disk(monkeypatch):
@@ -21,6 +22,18 @@ def test_the_pause_ends_with_the_stall_that_proves_a_slow_disk(monkeypatch):
     has_news = partial(watch._has_news, appends, 0, None)
     assert watch._wait_and_sample(appends, SimpleNamespace(pid=1), [], 60, has_news) == []
     assert appends.milliseconds == (1000, 500)
+
+
+def test_a_server_that_is_suspended_during_the_probes_is_reported_with_them():
+    facts = HostFacts((), process=ServerProcess(0))
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
+        server = SimpleNamespace(pid=process.pid)
+        before = watch._after_probes(facts, server)
+        process.send_signal(signal.SIGSTOP)
+        os.waitpid(process.pid, os.WUNTRACED)
+        after = watch._after_probes(facts, server)
+        process.kill()
+    assert (before.is_paused, after.is_paused) == (False, True)
 
 
 def test_the_pause_ends_as_soon_as_the_server_is_suspended():
