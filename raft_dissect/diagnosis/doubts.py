@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 _LONG_STALL_SECONDS = 2
 _HOPELESS_SECONDS = 30
 """If so long a wait has not led to a finding, a longer watch will not either."""
-_PERSISTENT = ("stalling", "queueing", "failing", "locked", "contended", "errors")
+_PERSISTENT = ("stalling", "queueing", "failing", "locked", "contended", "errors", "paused")
 _DOUBTS = {
     "slow": "its latest writes took {}",
     "unanswered": "a request has been waiting for {}",

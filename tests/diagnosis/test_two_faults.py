@@ -3,8 +3,9 @@
 import pytest
 
 from raft_dissect.api import analyze
+from raft_dissect.cluster.facts import WriteDoubt
 from raft_dissect.commands.expectations import awaits_catch_up, may_have_second_fault
-from raft_dissect.results.condition import conditions
+from raft_dissect.results.condition import condition, conditions
 from tests.support.build import rewriting
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
@@ -321,8 +322,20 @@ def test_a_voter_that_requests_votes_after_its_pauses_mentions_them():
 
 
 def test_a_stopped_spare_does_not_end_the_watch_of_a_standby_that_is_in_doubt():
-    """At the sound stand-by 10.77.0.1, whose heartbeats pause for 2 s. The former leader is stopped."""
-    assert conditions(analyze(path("standby-in-doubt-and-spare-down")))[0].has_doubts
+    """At the sound stand-by 10.77.0.1. The former leader is stopped."""
+    report = analyze(path("standby-in-doubt-and-spare-down"))
+    facts = report.all_clusters[0]._replace(write_doubt=WriteDoubt("paused", 2.0))
+    assert condition(facts, report.root_causes).has_doubts
+
+
+def test_a_skipped_heartbeat_is_no_pause_if_the_timers_are_slow():
+    """The same cluster sends heartbeats every 1.05 s, and bursts of writes in between."""
+    assert "heartbeats paused" not in run("health", path("standby-in-doubt-and-spare-down")).out
+
+
+def test_a_voter_that_is_down_does_not_hide_the_pauses_of_the_leader():
+    """At LXD's node1. node3 is killed, and the leader is stopped for 2 s at a time."""
+    assert "its heartbeats paused for up to 2" in run("health", path("down-and-leader-pausing")).out
 
 
 @pytest.mark.parametrize("name", ["leader-keeps-pausing", "leader-keeps-pausing.follower"])

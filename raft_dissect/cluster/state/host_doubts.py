@@ -197,8 +197,9 @@ def _pauses(leader: ServerName, facts: ClusterFacts, evidence: Evidence) -> Writ
     ):
         return None  # the host's own fault delays the heartbeats, and is the more specific doubt
     is_lxd = any(view.facts.has_default_timers for view in facts.hosts)
-    # The leader skips a heartbeat after sending entries, so two intervals are normal.
-    least_ns = 3 * max(timing(DQLITE).heartbeat_ns, 0 if is_lxd else facts.timing.heartbeat_ns)
+    # The leader skips a heartbeat after sending entries, so two intervals are normal. Load also hides slow timers.
+    slowest = timing(DQLITE if is_lxd else facts.election_timeout_bounds[1] or facts.election_timeout_seconds)
+    least_ns = 3 * max(timing(DQLITE).heartbeat_ns, slowest.heartbeat_ns)
     end_ns = evidence.end.time_ns
     since_ns = max(facts.current_leader.first.time_ns, end_ns - thresholds.RECURRING_NS)
     gaps = evidence.raft_from(leader).gaps(since_ns, end_ns)
