@@ -59,6 +59,8 @@ def end_ns(finding: Finding, facts: ClusterFacts) -> int:
     if finding.kind == "server_gone" or (facts.estimated and finding.kind in ("server_down", "silent_follower")):
         own = (found for found in facts.absences if (found.server, found.ended) == (finding.servers[0], finding.ended))
         return max((return_ns(absence, facts) for absence in own), default=0)
+    if finding.kind == "partition":  # one keep-alive can pass for an ACK, until the next attempt has failed
+        return thresholds.BLOCKED_NS
     return facts.timing.campaign_ns if finding.kind == "server_unresponsive" else 0
 
 

@@ -138,3 +138,10 @@ def test_a_follower_that_only_requests_votes_has_not_returned(seed, view):
 
 def test_the_first_heartbeats_of_a_leader_with_slow_timers_are_no_silence():
     assert kinds(diagnosed(36518, "at1.process.whole"), "leader_ended") == []
+
+
+def test_a_keep_alive_that_follows_a_retransmission_does_not_end_a_partition():
+    """The capturing host drops all packets from 10.77.0.3 until the end, and so does that host in return."""
+    printed = run("events", str(TEST_DATA / "services" / "keep-alive-in-partition.pcapng.xz")).out
+    assert "warning: Network partition" in printed
+    assert "resolved: Network partition" not in printed
