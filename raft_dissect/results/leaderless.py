@@ -150,26 +150,25 @@ def unanswered_candidates(facts: ClusterFacts, findings: Sequence[Finding]) -> l
 
     C-Raft stops responding after it fails to persist an entry or a vote, while its process keeps serving clients.
     """
-    own, end = facts.vantage, facts.end
-    if len(facts.hosts) != 1 or own not in voters_of(facts) or end is None or facts.last_seen(own):
+    own = facts.vantage
+    if own is None or own not in voters_of(facts) or facts.last_seen(own) or facts.may_have_dropped_heartbeats:
         return []
-    named = {name for finding in findings if is_ongoing(finding) for name in affected(finding)}
-    failing = {lost.receiver for lost in facts.unreached} | {*dict(facts.hosts[0].awaited)}
-    due = (found for found in facts.elections if end.time_ns - found.place.time_ns >= UNANSWERED_NS)
-    rounds = Counter(
-        found.candidate for found in due if own in found.requests and found.candidate not in named | failing
-    )
-    names = [name for name, count in rounds.items() if count > 1]
+    faulty = {name for finding in findings if is_ongoing(finding) for name in affected(finding)}
     # Attempts that wait for their timeout can delay all further connections of a server.
     is_dialling = any(lost.sender == own and lost.kind != "refused" for lost in facts.unreached)
-    if own in named or is_dialling or not names or facts.may_have_dropped_heartbeats:
+    names = [name for name in _waiting_candidates(facts, own) if name not in faulty]
+    if not facts.hosts or own in faulty or is_dialling or not names:
         return []
-    return [
-        Step(
-            f"{server(own)} gets vote requests from {servers(names)}, but sends no Raft message",
-            f"check its log for a storage error, then its connections to {servers(names)}",
-        )
-    ]
+    fault = f"{server(own)} gets vote requests from {servers(names)}, but sends no Raft message"
+    return [Step(fault, f"check its log for a storage error, then its connections to {servers(names)}")]
+
+
+def _waiting_candidates(facts: ClusterFacts, voter: ServerName) -> list[ServerName]:
+    """Return the reachable servers that have asked a voter twice. A first response is lost if it has no connection."""
+    due_ns = (facts.end.time_ns if facts.end else 0) - facts.timing.following_ns
+    asking = (found.candidate for found in facts.elections if voter in found.requests and found.place.time_ns <= due_ns)
+    failing = {lost.receiver for lost in facts.unreached} | {name for view in facts.hosts for name, _ in view.awaited}
+    return [name for name, rounds in Counter(asking).items() if rounds > 1 and name not in failing]
 
 
 def is_broken_voter(facts: ClusterFacts, view: HostView, findings: Sequence[Finding]) -> bool:

@@ -16,7 +16,7 @@ from tests.drills.situation import Situation
 from tests.drills.situations import SITUATIONS, field_faults
 from tests.drills.truth import Surroundings
 from tests.soak.hosts import networks
-from tests.soak.hosts.lab import DEGRADED, HEALTHY, NO_LEADER, Scenario, Truth
+from tests.soak.hosts.lab import DEGRADED, HEALTHY, NO_LEADER, Scenario, Truth, any_of
 from tests.soak.hosts.procedures import failing_probes, ssh_recipe, thousand_probes
 
 if TYPE_CHECKING:
@@ -103,6 +103,16 @@ def slow_disks(lab: Lab) -> None:
     for host in lab.members:
         lab.disturb_writes(host, "delay_enter=900ms")
     lab.expect_later(Truth([DEGRADED], lab.members, "disk"))
+
+
+def mute_voter(lab: Lab) -> None:
+    """A follower stops responding after a failed write, which goes unnoticed until the leader fails too."""
+    leader, mute, sound = lab.members
+    lab.disturb_writes(mute, "error=EIO")
+    clock.sleep(12)  # LXD writes every 10 s
+    lab.inflict("kill", leader)
+    truth = Truth([NO_LEADER], [leader, mute], "storage error", f"vote requests to server {any_of([mute])}")
+    lab.expect_later(truth, [mute, sound])
 
 
 def partial_restart(lab: Lab) -> None:
@@ -270,6 +280,7 @@ SCENARIOS = {
     "name-gone": Scenario(name_gone, surroundings=Surroundings(addressing="names-ipv4")),
     "new-address": Scenario(new_address, surroundings=Surroundings(addressing="names-ipv6")),
     "changed-address": Scenario(changed_address),
+    "mute-voter": Scenario(mute_voter, loaded=True),
     "slow-disks": Scenario(slow_disks, loaded=True),
     "ssh": Scenario(ssh_recipe, products=_GO),
     "failing-probes": Scenario(failing_probes, products=_GO),
