@@ -116,6 +116,8 @@ def _unconnected(facts: ClusterFacts, view: HostView) -> Step | None:
         return None
     if not peers or any(map(facts.last_seen, peers)):
         return None
+    if view.server not in voters_of(facts) and facts.still_missing.intersection(voters_of(facts)):
+        return None  # only a leader keeps a connection with a stand-by, and that may have been the missing voter
     return Step(
         f"{server(view.server)} has no established connection with any other member",
         "check its link, its firewall and its log, and run `health` on the other voters",

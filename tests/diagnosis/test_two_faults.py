@@ -387,3 +387,10 @@ def test_a_check_waits_for_a_voter_that_has_only_just_rejected_the_entries_of_a_
 def test_a_member_that_has_missed_a_promotion_does_not_rule_it_out():
     """At LXD's node4, which loses large packets. Of its voters, node2 was replaced, and then node1 was stopped."""
     assert "or the others have new voters" in run("health", path("stale-roles.probed")).out
+
+
+def test_a_standby_whose_leader_has_vanished_is_not_suspected_for_lacking_a_connection():
+    """At the sound 10.77.0.3. The leader has a new address, and one other voter cannot write."""
+    line = run("health", path("standby-without-leader")).out
+    assert "server 10.77.0.5 is unreachable" in line
+    assert "has no established connection" not in line
