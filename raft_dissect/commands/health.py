@@ -260,7 +260,7 @@ def _unprobed(dissection: Dissection) -> list[str]:
         return ["the probes did not finish in time"]
     probed = {probe.address for probe in facts.probes}
     left_out = [member.address for member in facts.members if member.address not in probed and member.resolved != ()]
-    return [f"no IP address could be probed for {', '.join(left_out)}"] if left_out else []
+    return [f"could not probe {', '.join(left_out)}"] if left_out else []
 
 
 def _recording(options: argparse.Namespace, capture: Capturing, stack: ExitStack) -> Recording:
