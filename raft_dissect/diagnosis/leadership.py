@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.leadership.storms import STORM_ROUNDS, failed_rounds
 from raft_dissect.cluster.state.campaigns import is_known_spare
-from raft_dissect.cluster.state.health import answers_heartbeats, times_out_early
+from raft_dissect.cluster.state.health import answers_heartbeats, keeps_pausing, times_out_early
 from raft_dissect.diagnosis.findings import Advice, Description, Finding, last_unless_recurring
 from raft_dissect.diagnosis.leaderless import ADVICE
 from raft_dissect.diagnosis.visibility import shows_leaders
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, Election, Leadership, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.diagnosis.findings import Severity
 
 _REFUSED_ROUNDS = 3
 """Minimum number of rounds without a granted vote for a candidate to be reported."""
@@ -141,23 +142,34 @@ def refused_candidates(facts: ClusterFacts) -> Iterator[Finding]:
             continue
         reasons = Counter(refusal.reason for election in refused for refusal in election.refused)
         reason, _ = reasons.most_common(1)[0]
-        is_spare = is_known_spare(candidate, facts)
-        check = f"check that the leader's heartbeats reach {server(candidate)}, and that it is still a cluster member"
-        leader = facts.leaders[-1].leader if facts.leaders else None
-        if leader and (answers_heartbeats(facts, candidate, leader) or times_out_early(facts, candidate, leader)):
-            check = "compare its network latency setting with the leader's, because it times out between heartbeats"
+        severity, action = _about_refused(facts, candidate)
         yield Finding.of(
-            "note" if is_spare else "warning",
+            severity,
             "vain_candidate",
             Description(
                 f"{server(candidate)} requested votes {len(refused)} times while another server was leader, and "
                 "received none",
                 context=f"Most frequent reason for refusal: {REASONS[reason]}.",
             ),
-            Advice(f"check that {server(candidate)} is still a spare, which gets no heartbeats" if is_spare else check),
+            Advice(action),
             (candidate,),
             (election.place for election in refused),
         )
+
+
+def _about_refused(facts: ClusterFacts, candidate: ServerName) -> tuple[Severity, str]:
+    """Return the severity and the action for a refused candidate. It is a note if the candidate is not at fault."""
+    name, leader = server(candidate), facts.leaders[-1].leader if facts.leaders else None
+    if is_known_spare(candidate, facts):
+        return "note", f"check that {name} is still a spare, which gets no heartbeats"
+    if leader and leader != candidate and keeps_pausing(facts, leader):
+        return "note", f"check the disk and the load of {server(leader)}, whose heartbeats keep pausing"
+    if leader and (answers_heartbeats(facts, candidate, leader) or times_out_early(facts, candidate, leader)):
+        return (
+            "warning",
+            "compare its network latency setting with the leader's, because it times out between heartbeats",
+        )
+    return "warning", f"check that the leader's heartbeats reach {name}, and that it is still a cluster member"
 
 
 def _led_by_others(facts: ClusterFacts) -> Iterator[Election]:

@@ -344,6 +344,8 @@ def test_a_follower_that_requests_votes_whenever_its_leader_stalls_is_not_blamed
     line = run("health", path(name)).out
     assert line.startswith("degraded: server 10.77.2.2 is leader")
     assert "10.77.4.4 is" not in line
+    alarms = (finding for finding in analyze(path(name)).findings if finding.severity != "note")
+    assert "vain_candidate" not in [finding.kind for finding in alarms]
 
 
 def test_a_firewall_at_one_peer_does_not_explain_the_resets_on_the_link_to_another():

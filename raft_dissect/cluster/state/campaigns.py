@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.causes import Episode, attempts
-from raft_dissect.cluster.state.health import times_out_early
+from raft_dissect.cluster.state.health import keeps_pausing, times_out_early
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Place
 
@@ -69,7 +69,7 @@ def _unled(
     name: ServerName, leader: Leadership, rounds: Sequence[Place], facts: ClusterFacts, evidence: Evidence
 ) -> Iterator[Episode]:
     episode = _of_series(name, leader, rounds, facts, evidence)
-    if episode is None or _keeps_pausing(leader.leader, facts):
+    if episode is None or keeps_pausing(facts, leader.leader):
         return
     first, heartbeats = rounds[0], evidence.raft_from(leader.leader, name)
     # Only a capture at the leader shows this server's responses. Elsewhere, one lost heartbeat or a restart explains a
@@ -90,14 +90,6 @@ def _unled(
         is_starved = any(view.server == name and view.is_starved for view in facts.hosts)  # it reads them late
         is_owed = (is_at_leader or facts.configuration is not None) and not is_starved
         yield episode.observing("link unanswered") if evidence.sees_tcp and is_owed and not is_delivered else episode
-
-
-def _keeps_pausing(leader: ServerName, facts: ClusterFacts) -> bool:
-    """Whether a leader often leaves its followers without a request for an election timeout. Any may then campaign."""
-    failing = {lost.receiver for lost in facts.unreached}  # the requests to these pause for another reason
-    pairs = (pair for pair in facts.replication if pair.leader == leader and pair.follower not in failing)
-    spreads = [pair.heartbeat_seconds for pair in pairs if pair.heartbeat_seconds]
-    return bool(spreads) and min(spread.p95 for spread in spreads) > facts.election_timeout_seconds
 
 
 def _of_series(

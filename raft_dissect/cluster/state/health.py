@@ -170,6 +170,14 @@ def times_out_early(facts: ClusterFacts, name: ServerName, leader: ServerName) -
     return bool(beats) and len(pauses) >= MIN_REFUSALS and median(pauses) < min(beats) * 1e9
 
 
+def keeps_pausing(facts: ClusterFacts, leader: ServerName) -> bool:
+    """Whether a leader often leaves its followers without a request for an election timeout. Any may then campaign."""
+    failing = {lost.receiver for lost in facts.unreached}  # the requests to these pause for another reason
+    pairs = (pair for pair in facts.replication if pair.leader == leader and pair.follower not in failing)
+    spreads = [pair.heartbeat_seconds for pair in pairs if pair.heartbeat_seconds]
+    return bool(spreads) and min(spread.p95 for spread in spreads) > facts.election_timeout_seconds
+
+
 def _is_campaigning(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
     """Whether a server's last message was a vote request, although the leader had been elected before."""
     asked = next((election.place for election in reversed(facts.elections) if election.candidate == name), None)
