@@ -2,6 +2,7 @@
 
 from typing import Literal, NamedTuple
 
+from raft_dissect.cluster.thresholds import BLOCKED_NS
 from raft_dissect.cluster.facts.servers import ServerName
 from raft_dissect.util.percentiles import Spread
 from raft_dissect.util.reprs import brief
@@ -134,6 +135,11 @@ class Unreached(NamedTuple):
     def is_denied(self) -> bool:
         """Whether the attempts were refused or prohibited, as a firewall rule on either host can do."""
         return self.kind == "refused" or self.is_prohibited
+
+    @property
+    def report_delay_ns(self) -> int:
+        """How long the last attempt may precede `last`. A kernel takes seconds to report a host as unreachable."""
+        return BLOCKED_NS if self.kind == "unreachable" else 0
 
     def __repr__(self) -> str:
         return brief(self, "sender", "receiver", "kind", "address", "times")

@@ -152,7 +152,7 @@ def _recovery(failures: Sequence[Unreached], facts: ClusterFacts, evidence: Evid
     last = max(failures, key=lambda failure: failure.last)
     sender, receiver, after_ns = last.sender, last.receiver, last.last.time_ns + 1
     proofs = [failure.ended or failure.back for failure in failures if failure.last == last.last]
-    since_ns = after_ns - _report_delay_ns(last)
+    since_ns = after_ns - last.report_delay_ns
     proofs += [max(each.ended, last.last) for each in failures if each.ended and each.ended.time_ns >= since_ns]
     outage = Outage(sender, receiver, (*failures,), None)
     if not (_are_large(failures) or _is_size_unknown(failures) or _is_overtaken(outage, evidence)):
@@ -161,11 +161,6 @@ def _recovery(failures: Sequence[Unreached], facts: ClusterFacts, evidence: Evid
             proofs.append(evidence.at_port(receiver, "refused", sender).first_from(after_ns))
     proofs.append(_resumed(outage, facts, evidence))
     return min(filter(None, proofs), default=None)
-
-
-def _report_delay_ns(failure: Unreached) -> int:
-    """A kernel reports a host as unreachable seconds after the attempt began, when the link may already work again."""
-    return thresholds.BLOCKED_NS if failure.kind == "unreachable" else 0
 
 
 def _is_refused_later(rejection: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
@@ -274,7 +269,7 @@ def _last_failure_ns(failure: Unreached, end: Place) -> int:
     """Return the time of the last attempt known to have failed."""
     verdict = failure.ended or end
     if failure.kind != "unresolved" and verdict.time_ns - failure.last.time_ns >= thresholds.IN_FLIGHT_NS:
-        return failure.last.time_ns - (0 if failure.by else _report_delay_ns(failure))  # a router may answer at once
+        return failure.last.time_ns - (0 if failure.by else failure.report_delay_ns)  # a router may answer at once
     if failure.kind == "unacknowledged":
         return (failure.previous or failure.place).time_ns
     # Early SYNs and ARP requests are not reported one by one, and the interval between attempts at most doubles.

@@ -131,7 +131,7 @@ def _was_unsent(failure: Unreached, view: HostView) -> bool:
     """Whether a host's kernel reports an attempt that it began before its route or its carrier was back."""
     peers, _, ended, _ = view.missing_routes
     is_own = (failure.sender, failure.kind) == (view.server, "unreachable") and failure.receiver in peers
-    return is_own and ended is not None and failure.last.time_ns - thresholds.BLOCKED_NS < ended.time_ns
+    return is_own and ended is not None and failure.last.time_ns - failure.report_delay_ns < ended.time_ns
 
 
 def _awaits_reassembly(silence: Silence, facts: ClusterFacts, evidence: Evidence) -> bool:
