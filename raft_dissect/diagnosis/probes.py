@@ -216,7 +216,7 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
     if found.leader is None and len({*voters} - {*failed} | _respondents(facts, view)) < majority(len(voters)):
         otherwise = "only this member is cut off" if is_silent else "the network is partitioned"
         if possible_successors(facts, found.members) and not facts.leaders:
-            otherwise += ", or the others have new voters"
+            otherwise += " or the others have new voters"
         doubt = "" if found.state == "no_leader" else f" unless {otherwise}"
         fault = "gets no response from" if failed == unreached else "cannot connect to"
         summary = f"{_origin(view)} {fault} {servers(failed)}, so quorum is lost{doubt}"

@@ -257,11 +257,13 @@ def _leader_unknown(
     warnings = [lost for view in facts.hosts if (lost := probed_quorum(facts, view, known.members))]
     if steps and steps[0].is_direct and any(is_waiting_voter(facts, view) for view in facts.hosts):
         warnings.append(Step("this member sees no leader", ""))
-    silent = *ignored_requests(facts, findings, steps), *unanswered_candidates(facts, findings)
+    ignored, mute = ignored_requests(facts, findings, steps), unanswered_candidates(facts, findings)
     if steps:
-        hidden = *silent, *_returned(facts, findings)
-    else:  # a clue or a finding is more specific than a mere silence
-        hidden = Step("", advice), *(() if hints or any(map(is_ongoing, findings)) else silent)
+        hidden = [*ignored, *mute, *_returned(facts, findings)]
+    elif hints or any(map(is_ongoing, findings)):  # these are more specific than a mere silence
+        hidden = [Step("", advice)]
+    else:
+        hidden = mute or [Step("", advice), *ignored]
     steps = [step._replace(fault="") if step.fault == reason else step for step in steps]  # say it once
     step = joined("; ", (_joined((*steps, *hidden, *warnings[:1])) or advice, *known.remarks))
     return known._replace(reason=reason, next_step=step, remarks=tuple(hints))

@@ -374,6 +374,10 @@ def test_a_voter_that_ignores_vote_requests_after_a_storage_error_is_named(name,
     assert expected in run("health", path(name)).out
 
 
+def test_a_mute_voter_does_not_send_its_operator_to_the_other_members():
+    assert "on the other voters" not in run("health", path("mute-voter")).out
+
+
 def test_a_member_whose_connection_attempts_hang_is_not_suspected_of_a_storage_error():
     """The healthy fd77::1 does not get round to responding to a candidate, because it cannot resolve fd77::2."""
     assert "storage error" not in run("health", path("peer-sends-no-icmpv6")).out
