@@ -2,8 +2,8 @@
 
 from typing import Literal, NamedTuple
 
-from raft_dissect.cluster.thresholds import BLOCKED_NS
 from raft_dissect.cluster.facts.servers import ServerName
+from raft_dissect.cluster.thresholds import BLOCKED_NS
 from raft_dissect.util.percentiles import Spread
 from raft_dissect.util.reprs import brief
 from raft_dissect.values import Place
