@@ -92,6 +92,10 @@ class Kind(NamedTuple):
     """What `health` calls a fault of the subjects `writes` and `upgrade`."""
     remedy: Step | None = None
     """What `health` says about the first server, if that is more specific than the server's absence."""
+    describes_absence: bool = False
+    """Whether `health` gives the finding's own summary and action if one of its servers is missing."""
+    is_explicit: bool = False
+    """Whether packets show the fault itself, so that it stands even at a member that has no leader."""
     is_direct: bool = False
     """Whether the kind comes from a host or a probe. It then takes precedence over inferences about the same server."""
     grouped_by: tuple[Literal["detail", "action"], ...] = ()
@@ -167,11 +171,11 @@ KINDS: dict[str, Kind] = {
     "certificate_foreign": _direct(
         "a probed member lacks the cluster's certificate",
         "certificates",
-        effects=("handshakes_aborted", *_UNREACHABLE_EFFECTS),
+        effects=("handshakes_aborted", "handshakes_closed", *_UNREACHABLE_EFFECTS),
     ),
     "probe_failed": _direct(
         "a member fails probes or new clients' requests", "logs", "network", subject="absence"
-    )._replace(grouped_by=("detail", "action")),
+    )._replace(effects=("handshakes_closed",), grouped_by=("detail", "action")),
     "certificate_invalid": _direct(
         "a probed member's certificate is expired or not yet valid", "certificates", subject="certificate"
     ),
@@ -232,6 +236,7 @@ KINDS: dict[str, Kind] = {
         tracks_end=True,
         topics=("logs",),
         remedy=Step("is in a restart loop", "check its log"),
+        is_explicit=True,
     ),
     "server_down": Kind(
         "a server's process is not running",
@@ -331,6 +336,7 @@ KINDS: dict[str, Kind] = {
         ),
         tracks_end=True,
         topics=("addresses",),
+        describes_absence=True,
     ),
     "not_listening": Kind(
         "a running server refuses new connections",
@@ -373,6 +379,7 @@ KINDS: dict[str, Kind] = {
         topics=("membership",),
         remedy=Step("has moved", "restore its old address"),
         may_be_stranger=True,
+        is_explicit=True,
     ),
     "own_address": Kind(
         "a server advertises a local address, so its peers connect to their own hosts",
@@ -540,6 +547,7 @@ KINDS: dict[str, Kind] = {
         subject="link",
         recurs=True,
         isolates=True,
+        describes_absence=True,
     ),
     "retransmissions": Kind(
         "a link loses packets",
@@ -672,6 +680,18 @@ KINDS: dict[str, Kind] = {
         evidence_detector=handshakes.stalled_handshakes,
         topics=("open-files",),
         from_silence=True,
+    ),
+    "handshakes_closed": Kind(
+        "a member's address accepts connections, but closes them or responds without TLS",
+        None,
+        ("no_leader", "peers_down", "not_contacted", *_BLOCKED_LINK_EFFECTS),
+        tracks_end=True,
+        evidence_detector=handshakes.closed_handshakes,
+        topics=("logs", "network"),
+        from_silence=True,
+        isolates=True,
+        describes_absence=True,
+        is_explicit=True,
     ),
     "handshakes_aborted": Kind(
         "TLS handshakes between members are aborted, as when a certificate has expired or is not trusted",

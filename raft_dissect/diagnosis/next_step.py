@@ -35,8 +35,6 @@ _ABSENCES: dict[AbsenceKind, Step] = {
 }
 _CHECK_RESTART = "check its log, unless a restart was planned"
 _CLOSED = ("firewall", "not_listening")
-_OBSERVED = ("restart_loop", "server_moved")
-"""The faults of a server that the traffic shows, and that do not rest on its silence."""
 
 
 def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> tuple[Step, ...]:
@@ -50,7 +48,7 @@ def next_steps(facts: ClusterFacts, health: Health, findings: Sequence[Finding])
         return tuple(_towards_a_quorum(health.members, direct))
     if health.leader is None:  # what a server without a leader infers from silence is less certain
         aborts = (finding for finding in findings if finding.kind == "handshakes_aborted")
-        observed = (finding for finding in findings if finding.kind in _OBSERVED and finding.servers[0] not in covered)
+        observed = (found for found in findings if KINDS[found.kind].is_explicit and found.servers[0] not in covered)
         if health.state == "no_leader" and any(absence.server not in covered for absence in health.members.missing):
             steps.append(_restore(health.members))
         else:
@@ -404,7 +402,7 @@ def _about_behind(facts: ClusterFacts, name: ServerName, findings: Sequence[Find
 
 def _about_absence(facts: ClusterFacts, absence: Absence, findings: Sequence[Finding]) -> Step:
     for finding in findings:
-        if finding.kind in ("address_conflict", "tls_records_rejected") and absence.server in finding.servers:
+        if KINDS[finding.kind].describes_absence and absence.server in finding.servers:
             return Step(finding.summary, finding.action)
     remedies = (_remedy(facts, finding) for finding in findings if absence.server in finding.servers[:1])
     return _about(absence.server, next(filter(None, remedies), _for_absence(facts, absence)))

@@ -9,6 +9,7 @@ from raft_dissect.cluster.state.health import follows, health
 from raft_dissect.cluster.state.hosts import (
     has_leader,
     has_responding_quorum,
+    intercepted,
     is_confined,
     is_sending,
     is_unreachable,
@@ -20,6 +21,7 @@ from raft_dissect.cluster.state.hosts import (
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, possible_successors
 from raft_dissect.diagnosis.blocked import exclusions
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
+from raft_dissect.diagnosis.handshakes import interception, other_program
 from raft_dissect.diagnosis.words import FULL_SIZED_PING, listed, quorum_impact, server, servers
 from raft_dissect.util.addresses import is_loopback, split
 from raft_dissect.util.quorum import majority
@@ -52,6 +54,7 @@ def peer_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     """Yield what one host has found out about all members, its own included."""
     yield from _addresses(facts, view)
     yield from _wrong_records(facts, view)
+    yield from _intercepted(facts, view)
     yield from _failed_probes(facts, view)
     yield from _uncaptured_denials(view)
     yield from _black_holes(facts, view)
@@ -120,6 +123,12 @@ def leave_loopback(member: Member) -> str:
     )
 
 
+def _intercepted(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
+    if view.server is not None and (peers := intercepted(facts, view)):
+        text, advice = interception(view.server, peers, is_foreign=not {*peers} <= {*view.closing})
+        yield _warning("probe_failed", [view.server], text, advice)
+
+
 def _failed_probes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     rejecting = {fault.receiver for fault in exclusions(facts) if fault.sender == view.server}
     view = view._replace(probes=tuple(found for found in view.probes if found[0] not in rejecting))  # have findings
@@ -127,11 +136,11 @@ def _failed_probes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
         if not lacks_address(facts, view):
             yield isolation
         return
-    inspected = {other.server for other in facts.hosts if not other.accepts_connections}
+    known = {other.server for other in facts.hosts if not other.accepts_connections}.union(intercepted(facts, view))
     since_ns = view.place.time_ns - _ROUND_NS
     returned = {absence.server for absence in facts.absences if absence.ended and absence.ended.time_ns > since_ns}
     for name, probe in view.probes:
-        is_known = name in inspected or (name == view.server and not _is_own_fault(facts, view))
+        is_known = name in known or (name == view.server and not _is_own_fault(facts, view))
         has_failed = probe.outcome != "responded" or name in view.closing
         if has_failed and not (is_known or (name in returned and is_sending(facts, name))):
             yield _failed_probe(facts, view, name, probe)
@@ -331,12 +340,10 @@ def certificate_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]
     issuers = {name: probe.issuer for name, probe in view.probes if probe.issuer}
     advice = Advice("check whether it was reinstalled, or its certificate was replaced")
     for name in view.strangers:
-        if name == view.server and view.is_stopped and name not in issuers:
-            continue  # `not_running`
+        if (name == view.server and view.is_stopped and name not in issuers) or name in intercepted(facts, view):
+            continue  # these have findings of their own
         if name not in issuers:
-            summary = f"another program responds at the address of {server(name)}"
-            text = Description(summary, "it does not use TLS, unlike the other members")
-            yield _warning("certificate_foreign", [name], text, Advice("run `ss -tlnp` on that host"))
+            yield _warning("certificate_foreign", [name], *other_program(name))
         elif name not in trusted:
             summary = f"{server(name)} presents a certificate that is foreign to the cluster"
             yield _warning("certificate_foreign", [name], Description(summary, "the others share an issuer"), advice)

@@ -62,6 +62,8 @@ EvidenceKind = Literal[
     "greeted",
     "stalled",
     "secured",
+    "dismissed",
+    "foreign",
     "refused",
     "client_persists",
     "server_persists",
@@ -82,6 +84,7 @@ EvidenceKind = Literal[
 - `brief`: the connection ended immediately.
 - `greeted`, `stalled`: a client's handshake got a response in time, or did not.
 - `secured`: a TLS handshake succeeded.
+- `dismissed`, `foreign`: the server closed the connection instead of a handshake, or answered TLS in another protocol.
 - `selective`: small segments arrived, but a large one did not.
 - `lost_request`, `lost_response`: the sequence number of a bare ACK shows that the client, or the server, has sent data
   which neither the capture nor its peer has received.
@@ -272,6 +275,14 @@ class ObservedConnection:
             return False
         is_served = self.end.by_client and self.served.last_ns
         return not is_served and self.end.place.time_ns - self.accepted.time_ns <= _BRIEF_NS
+
+    @property
+    def is_dismissed(self) -> bool:
+        """Whether the server ended the connection at once, although the client had sent no more than a handshake."""
+        if self.accepted is None or self.end is None or self.end.by_client or self.is_synthesized:
+            return False
+        is_unused = not self.served.last_ns and (self.hello is not None or not self.sent.last_ns)
+        return is_unused and self.end.place.time_ns - self.accepted.time_ns < _HANDSHAKE_TIMEOUT_NS
 
     def timeline(self, evidence_kind: EvidenceKind) -> Timeline | None:
         """Return the intervals in which the connection provided the evidence `evidence_kind`; None if it never did."""
@@ -511,6 +522,8 @@ class Observations:
         """Whether any connection has packets in both directions, or is known from system calls."""
         self.sees_aborts = False
         """Whether a fatal TLS alert ended any handshake or connection."""
+        self.sees_dismissals = False
+        """Whether any connection is `dismissed` or `foreign`."""
         self.first_ns = 0
         """The time of the first TCP packet."""
         self.since_ns = 0

@@ -5,7 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.hosts import has_responding_quorum, lacks_address, reaches_a_peer, voters_of
+from raft_dissect.cluster.state.hosts import (
+    has_responding_quorum,
+    intercepted,
+    lacks_address,
+    reaches_a_peer,
+    voters_of,
+)
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.thresholds import JUST_NOW_NS, UNANSWERED_NS
 from raft_dissect.diagnosis.doubts import lost_link
@@ -213,7 +219,8 @@ def probed_quorum(facts: ClusterFacts, view: HostView, members: Quorum) -> Step 
         is_lost = voters and len(voters - failed) < majority(len(voters))
         return _too_few(facts, members) if is_lost else None
     is_alone = all(name == view.server for name, _ in view.probes)
-    if is_alone or view.facts.address_instead or has_responding_quorum(facts, view):
+    is_misled = view.facts.address_instead or view.misled or intercepted(facts, view)
+    if is_alone or is_misled or has_responding_quorum(facts, view):
         return None
     if reaches_a_peer(view):
         return _too_few(facts, members) if voters and not _may_have_handed_over(view, voters) else None

@@ -22,10 +22,11 @@ cdef class Observer:
     cdef _while_idle(self, Direction direction, ObservedConnection observed, Segment segment, place)
     cdef bare_reset(self, Direction direction, place)
     cdef over(self, Direction direction)
+    cdef _first_payload(self, Direction direction, ObservedConnection observed, data, place)
     cdef _first_request(self, ObservedConnection observed, data, place)
 
     @cython.locals(client=Direction, either=Direction)
     cdef _open(self, Direction direction, int flags, place)
 
-    cdef _ends(self, Direction direction, ObservedConnection observed, end)
+    cdef _ends(self, Direction direction, ObservedConnection observed, Segment segment, end)
     cdef Connections _route(self, ObservedConnection observed)

@@ -9,11 +9,11 @@ from raft_dissect.observed.life_signs import LifeSigns
 from raft_dissect.observed.observations import MAX_IDLE_NS, MIN_IDLE_NS, End, Loss, Observations, ObservedConnection
 from raft_dissect.streams.directions import UNKNOWN
 from raft_dissect.streams.segments import ACK, FIN, RST, SYN
-from raft_dissect.streams.tls_handshakes import HANDSHAKE, Handshake
+from raft_dissect.streams.tls_handshakes import ALERT, HANDSHAKE, Handshake
 from raft_dissect.streams.tls_records import RecordFollower, next_record, starts_record
 
 if TYPE_CHECKING:
-    from raft_dissect.observed.observations import Connections
+    from raft_dissect.observed.observations import Connections, EvidenceKind
     from raft_dissect.streams.directions import Direction
     from raft_dissect.streams.segments import Segment
     from raft_dissect.values import Place
@@ -55,7 +55,7 @@ class Observer:
             observed.note_ack(by_client, place.time_ns, segment.length > 0)
         self._while_idle(direction, observed, segment, place)
         if flags & (FIN | RST):
-            self._ends(direction, observed, End(place, by_client, is_reset=not flags & FIN))
+            self._ends(direction, observed, segment, End(place, by_client, is_reset=not flags & FIN))
             observed.is_over |= bool(flags & RST) or direction.peer.fin != UNKNOWN
         elif flags & ACK and observed.accepted is None and direction.connection.client is not None:
             observed.accepted = place
@@ -103,8 +103,7 @@ class Observer:
             return
         if not direction.activity.last_ns:
             direction.first_position = position
-            if by_client and observed.accepted is not None:
-                self._first_request(observed, segment.data, place)
+            self._first_payload(direction, observed, segment.data, place)
         if position > direction.reassembly.next != UNKNOWN and not direction.reassembly.is_waiting:
             direction.activity.bridge(place.time_ns)
         direction.activity.note(place.time_ns, place.frame, place.file)
@@ -173,6 +172,17 @@ class Observer:
             return False
         return starts_record(segment.data) or (segment.length >= _LARGE_BYTES and next_record(segment.data) is not None)
 
+    def _first_payload(self, direction: Direction, observed: ObservedConnection, data: bytes, place: Place) -> None:
+        if direction.activity is observed.sent:
+            if observed.accepted is not None:
+                self._first_request(observed, data, place)
+            is_foreign = bool(observed.served.last_ns) and direction.peer.records is None  # a banner, as SSH sends
+        else:
+            is_foreign = _is_other_protocol(direction, data)
+        if is_foreign and observed.handshake is not None:
+            observed.hello = observed.handshake = None
+            self._dismiss(observed, "foreign", place)
+
     def _first_request(self, observed: ObservedConnection, data: bytes, place: Place) -> None:
         is_tls = starts_record(data) and data[0] == HANDSHAKE
         if is_tls and self.observations.records is not None:
@@ -199,7 +209,7 @@ class Observer:
             self.observations.clients.preexisting.append(observed)
         return observed
 
-    def _ends(self, direction: Direction, observed: ObservedConnection, end: End) -> None:
+    def _ends(self, direction: Direction, observed: ObservedConnection, segment: Segment, end: End) -> None:
         if observed.end is not None or observed.is_over:
             return
         self.observations.changes += 1
@@ -212,9 +222,21 @@ class Observer:
             if observed.is_fatal and observed.alert is not None:
                 self._route(observed).alerted(observed.alert)
                 self.observations.sees_aborts = True
+            if observed.is_dismissed and not segment.length:  # its payload is not recorded yet
+                self._dismiss(observed, "dismissed", end.place)
+
+    def _dismiss(self, observed: ObservedConnection, how: EvidenceKind, place: Place) -> None:
+        self._route(observed).mark(how, place)
+        self.observations.sees_dismissals = True
 
     def _route(self, observed: ObservedConnection) -> Connections:
         return self.observations.route(observed.client.host, observed.server)
+
+
+def _is_other_protocol(direction: Direction, response: bytes) -> bool:
+    """Whether the response to a ClientHello starts with neither a TLS handshake record nor an alert."""
+    is_start = direction.first_position == direction.reassembly.origin
+    return is_start and bool(response) and response[0] not in (HANDSHAKE, ALERT)
 
 
 def _is_ahead(direction: Direction, observed: ObservedConnection, segment: Segment) -> bool:

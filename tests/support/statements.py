@@ -47,6 +47,7 @@ _SYMPTOMS = {
     "broken_connections",
     "vain_candidate",
     "handshakes_stalled",
+    "handshakes_closed",
     "leader_silent",
     "inbound_failed",
     "probe_failed",

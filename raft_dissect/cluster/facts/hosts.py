@@ -298,11 +298,17 @@ class HostView(NamedTuple):
 
     @property
     def strangers(self) -> tuple[ServerName, ...]:
-        """The members that respond without a certificate from the issuer that most of the others share."""
+        """The members that respond without TLS, or without a certificate from the issuer that most others share.
+
+        dqlite itself never responds to TLS in plaintext, so those responses count for no majority.
+        """
         issuers = {name: probe.issuer for name, probe in self.probes if probe.issuer is not None}
-        usual, count = (Counter(issuers.values()).most_common(1) or [(0, 0)])[0]
-        is_shared = usual > 0 and count > max(len(issuers) / 2, 1)
-        return tuple(name for name, issuer in issuers.items() if is_shared and issuer != usual)
+        presented = Counter(filter(None, issuers.values()))
+        if not presented:
+            return ()
+        usual, count = presented.most_common(1)[0]
+        is_shared = count > max(presented.total() / 2, 1)
+        return tuple(name for name, issuer in issuers.items() if not issuer or (is_shared and issuer != usual))
 
     @property
     def closing(self) -> tuple[ServerName, ...]:

@@ -83,6 +83,7 @@ class Evidence:
         self.sees_both_ends = observations.sees_both_ends
         self.sees_tls_hellos = observations.sees_tls_hellos
         self.sees_aborts = observations.sees_aborts
+        self.sees_dismissals = observations.sees_dismissals
         self.since_ns = observations.since_ns
         self.first_ns = observations.first_ns
         """The time of the first TCP segment."""

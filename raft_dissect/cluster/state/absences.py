@@ -4,7 +4,8 @@ An episode is a period in which attempts to reach a server failed. Each layer re
 
 - the port and the process: refusals, closed connections and exits (`down.py`).
 - the host: no packet, despite TCP retransmissions or neighbour requests.
-- the link: it is blocked between the server and its leader (`partitions.py`), or TLS fails on it (`handshakes.py`).
+- the link: it is blocked between the server and its leader (`partitions.py`), or handshakes fail on it
+  (`handshakes.py`, `dismissals.py`).
 - Raft: requests remain unanswered (`silent.py`), or another server responds to them (`reinstalled.py`).
 - the inspection of its host, and probes (`hosts.py`). They show the present state, but not when it began.
 
@@ -19,6 +20,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import Absence
 from raft_dissect.cluster.state.causes import Episode, attempts, verdict
+from raft_dissect.cluster.state.dismissals import turned_away
 from raft_dissect.cluster.state.down import closed_port, stopped
 from raft_dissect.cluster.state.handshakes import locked_out
 from raft_dissect.cluster.state.hosts import inspected, refuses_while_running
@@ -54,7 +56,7 @@ def absences(facts: ClusterFacts, outages: Sequence[Outage], evidence: Evidence,
     Absences that ended before `since_ns` may be omitted.
     """
     observers = Observers(outages, facts, evidence)
-    on_links = [*locked_out(facts, evidence), *cut_off(facts, observers, evidence)]
+    on_links = [*locked_out(facts, evidence), *turned_away(facts, evidence), *cut_off(facts, observers, evidence)]
     by_end: dict[ServerName, list[Outage]] = {}
     for outage in outages:
         for end in (outage.sender, outage.receiver):

@@ -94,9 +94,9 @@ def _is_of_members(failure: HandshakeFailure, facts: ClusterFacts, evidence: Evi
     if len(clients) > 1 or any(view.facts.is_joining and view.server in clients for view in facts.hosts):
         return True
     client, server = failure.ends
-    if failure.ended is not None or _exchange_raft(client, server, evidence):
+    if failure.ended is not None or exchange_raft(client, server, evidence):
         return False
-    leader = _leader(facts, evidence)
+    leader = recent_leader(facts, evidence)
     if leader is None and not facts.confirmed:
         return facts.server(client) is not None
     # A follower sees no other follower, but only members present a client certificate to it.
@@ -107,12 +107,14 @@ def _is_of_members(failure: HandshakeFailure, facts: ClusterFacts, evidence: Evi
     return client == leader or (server == leader and client in voters)
 
 
-def _exchange_raft(one: ServerName, other: ServerName, evidence: Evidence) -> bool:
+def exchange_raft(one: ServerName, other: ServerName, evidence: Evidence) -> bool:
+    """Whether two servers have just sent Raft traffic to each other."""
     recently_ns = evidence.end.time_ns - evidence.timing.following_ns
     return all(evidence.raft_from(*ends).first_from(recently_ns) for ends in ((one, other), (other, one)))
 
 
-def _leader(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
+def recent_leader(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
+    """Return the leader of the highest term among those that are still sending."""
     recent = (
         found for found in facts.leaders if evidence.end.time_ns - found.last.time_ns <= evidence.timing.following_ns
     )
@@ -135,15 +137,15 @@ def _is_trusted(name: ServerName, found: Sequence[HandshakeFailure], facts: Clus
     """Whether a server exchanges traffic with another member without any failed handshake."""
     failing_peers = {end for failure in found if name in failure.ends for end in failure.ends}
     others = (server.name for server in facts.servers if server.name not in failing_peers)
-    return any(_exchange_raft(name, other, evidence) for other in others)
+    return any(exchange_raft(name, other, evidence) for other in others)
 
 
 def locked_out(facts: ClusterFacts, evidence: Evidence) -> Iterator[Episode]:
     """Yield the servers that cannot follow the leader, because their handshakes with the leader are aborted."""
-    leader = _leader(facts, evidence)
+    leader = recent_leader(facts, evidence)
     for failure in handshake_failures(facts, evidence) if leader is not None else ():
         is_lasting = failure.of_members and failure.ended is None
-        if is_lasting and leader in failure.ends and not _exchange_raft(*failure.ends, evidence):
+        if is_lasting and leader in failure.ends and not exchange_raft(*failure.ends, evidence):
             first = failure.handshakes[0].abort.place
             name = next(end for end in failure.ends if end != leader)
             yield Episode(name, attempts("process answered", "observer answered"), first, first, None, "handshake")

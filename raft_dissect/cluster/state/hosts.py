@@ -145,6 +145,19 @@ def reaches_a_peer(view: HostView) -> bool:
     return any(probe.outcome in ("responded", *_ANSWERED) for name, probe in view.probes if name != view.server)
 
 
+def intercepted(facts: ClusterFacts, view: HostView) -> list[ServerName]:
+    """Return the peers whose probes something accepted without starting TLS, if that may be on this host's own path.
+
+    It is not if another peer responds. A single peer is the suspect, unless it leads.
+    """
+    peers = [(name, probe) for name, probe in view.probes if name != view.server]
+    names = [name for name, probe in peers if name in view.closing or (probe.issuer == 0 and name in view.strangers)]
+    if view.server is None or view.server in view.closing or any(probe.issuer for _, probe in peers):
+        return []
+    leader = health(facts).leader
+    return sorted(names, key=str) if names[1:] or (leader is not None and leader.leader in names) else []
+
+
 def singled_out(facts: ClusterFacts, view: HostView) -> list[ServerName]:
     """Return the peers that fail a probe, while this host exchanges messages with a leader that passes its own."""
     leader = health(facts).leader

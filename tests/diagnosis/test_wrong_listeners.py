@@ -1,0 +1,75 @@
+"""Something accepts a member's connections, but it is not the peer that the member has dialled."""
+
+import json
+
+import pytest
+
+from tests.support.build.capture_files import pcap
+from tests.support.build.heartbeats import beat
+from tests.support.build.packets import ACK, FIN, Address, Connection
+from tests.support.build.scripts import Script
+from tests.support.build.tcp_fields import numbered, sent_at
+from tests.support.build.transformations import by_time
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+CLIENT_HELLO = bytes([22, 3, 1, 0, 4, 1, 0, 0, 0])
+SERVER_HELLO = bytes([22, 3, 3, 0, 4, 2, 0, 0, 0])
+CLOSED, HTTP = b"", b"HTTP/1.1 400 Bad Request\r\n\r\n"
+
+
+def findings(tmp_path, responses, client="10.0.0.2"):
+    """A healthy cluster for 20 s. Every other second, a client sends a ClientHello to server 3, which then closes."""
+    timed = []
+    for number, response in enumerate(responses):
+        dial = Connection(Address(client, 50000 + number), Address("10.0.0.3", 9001))
+        frames = (*dial.opening(), dial.data(0, CLIENT_HELLO), dial.reply(0, response, FIN | ACK, len(CLIENT_HELLO)))
+        timed += [(1050 + 2000 * number, numbered(frame, 10 + index)) for index, frame in enumerate(frames)]
+    path = tmp_path / "dials.pcap"
+    path.write_bytes(pcap(*by_time([*beat(Script(), 0, 20_000, 2, 3).packets(), *sent_at(*timed)])))
+    return [found["text"] for found in json.loads(run("report", "--json", str(path)).out)["findings"]]
+
+
+@pytest.mark.parametrize(
+    ("responses", "expected"),
+    [
+        ([CLOSED] * 4, "Connections from server 2 to server 3 are accepted, but closed"),
+        ([CLOSED] * 4 + [SERVER_HELLO], "Connections from server 2 to server 3 were accepted, but closed"),
+        ([HTTP] * 4, "Another program responds at the address of server 3"),
+    ],
+)
+def test_an_address_that_serves_no_handshake_is_named(tmp_path, responses, expected):
+    (text,) = findings(tmp_path, responses)
+    assert text.startswith(expected)
+
+
+@pytest.mark.parametrize("responses", [[CLOSED] * 2, [CLOSED, CLOSED, SERVER_HELLO] * 3, [SERVER_HELLO] * 4])
+def test_closes_that_do_not_last_are_no_fault(tmp_path, responses):
+    assert findings(tmp_path, responses) == []
+
+
+def test_a_server_may_turn_a_stranger_away(tmp_path):
+    assert findings(tmp_path, [CLOSED] * 4, client="10.0.0.50") == []
+
+
+@pytest.mark.parametrize(
+    ("name", "expected", "wrong"),
+    [
+        # node2 is killed, and a listener at its address closes every connection. At the leader, without --probe.
+        ("proxy-without-backend.passive", "one more failure loses quorum; connections from server node3 to", "unknown"),
+        # node3 is killed, and an SSH server, which sends its banner first, has its port.
+        ("ssh-at-address", "another program responds at the address of server node3", "marked offline"),
+        # Web servers have the ports of node1 and node2.
+        ("two-web-servers", "another program responds at the address of server node2", "a majority"),
+        # The firewall of host 2 resets each connection that brings a ClientHello.
+        ("hellos-reset", "check the log and the TLS settings of server 10.77.0.2", "does not respond"),
+        # The router passes the connections of member 3 to a proxy that closes them. The leader's own still arrive.
+        ("intercepted", "proxy or a NAT rule on server 10.77.3.3", "TLS settings of server 10.77.2.2"),
+        # The same for member 2, and the proxy responds in HTTP.
+        ("intercepted.probe", "proxy or a NAT rule on server 10.77.2.2", "another program responds"),
+    ],
+)
+def test_health_says_where_the_connections_end(name, expected, wrong):
+    line = run("health", str(TEST_DATA / f"services/{name}.pcapng.xz")).out
+    assert expected in line
+    assert wrong not in line
