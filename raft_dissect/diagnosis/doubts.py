@@ -288,18 +288,20 @@ def _of_follower(facts: ClusterFacts, view: HostView) -> Step | None:
 
 
 def misdirected(facts: ClusterFacts, view: HostView) -> Step | None:
-    """Return the doubt about a peer that keeps responding to a follower, other than late to its former leader."""
+    """Return the doubt about a server that keeps responding to a follower, other than late to its former leader."""
     term = max((leadership.term for leadership in facts.leaders), default=0)
     former = {found.leader for found in facts.leaders}
     former |= {found.leader for found in facts.unseen_leaders if found.term < term}
-    if view.server is None or view.server in former:
-        return None
-    for flow in facts.traffic:
+    # A leader that sends from an unlisted address may listen at any other.
+    listed = {name for name, _ in facts.listed}
+    followers = (listed if former and former <= listed else {view.server}) - former
+    for flow in (flow for flow in facts.traffic if flow.sender != flow.receiver in followers):
         is_lasting = (facts.last_seen(flow.sender) or flow.first).time_ns - flow.first.time_ns >= facts.timing.hung_ns
         is_responding = is_lasting and [*flow.messages] == ["AppendEntriesResult"]
-        if is_responding and receivers(facts, flow.sender) == {view.server}:
+        if is_responding and receivers(facts, flow.sender) == {flow.receiver}:
+            receiver = "this member" if flow.receiver == view.server else server(flow.receiver)
             return Step(
-                f"{server(flow.sender)} sends its responses to this member instead of the leader",
+                f"{server(flow.sender)} sends its responses to {receiver} instead of the leader",
                 f"check where the leader's address leads on {server(flow.sender)} (DNS, /etc/hosts, NAT rules)",
             )
     return None

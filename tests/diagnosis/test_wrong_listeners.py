@@ -67,6 +67,15 @@ def test_a_server_may_turn_a_stranger_away(tmp_path):
         ("intercepted", "proxy or a NAT rule on server 10.77.3.3", "TLS settings of server 10.77.2.2"),
         # The same for member 2, and the proxy responds in HTTP.
         ("intercepted.probe", "proxy or a NAT rule on server 10.77.2.2", "another program responds"),
+        # A NAT rule of host 2 leads its connections back to itself.
+        ("dials-itself", "server 10.77.0.2 sends its Raft messages to itself", "not up to date"),
+        # Host 2 resolves the leader's name to its own address.
+        ("dials-itself.by-name", "to the same host, 10.77.0.2", "cluster 2"),
+        ("dials-itself.by-name", "no voter is identified", "0/3"),
+        # The same at host 3, whose server has exited. The other two have a leader.
+        ("peer-name-is-own.stopped", "to the same host, fd77::3", "quorum is probably lost"),
+        # The hosts file of member 2 has the addresses of the other two swapped.
+        ("names-swapped", "check where the leader's address leads on server node2.lab.test", "no fault"),
     ],
 )
 def test_health_says_where_the_connections_end(name, expected, wrong):

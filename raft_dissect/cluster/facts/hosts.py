@@ -167,6 +167,8 @@ class HostView(NamedTuple):
     """Whether the trace shows that the local process exited after the inspection, which may have met its shutdown."""
     has_started: bool = False
     """Whether the trace shows a process that started after the inspection, and is still running."""
+    is_looped: bool = False
+    """Whether the local server receives its own Raft messages, because a peer's address leads back to it."""
 
     @property
     def misled(self) -> tuple[ServerName, ...]:

@@ -190,6 +190,14 @@ class Directory:
         """Return the only member that is listed at a host."""
         return self._listed_on.get(host)
 
+    def is_within_host(self, stream: Stream) -> bool:
+        """Whether a stream may join two servers on one host. If only one is listed there, it has dialled itself."""
+        host = stream.source.host
+        if host != stream.destination.host:
+            return False
+        ports = {port_number(member.address) for member in self.listed if host in hosts_of(member)}
+        return is_loopback(host) or ports != {stream.destination.port}
+
     def _stated_from(self, hosts: Sequence[str]) -> set[ServerName | None]:
         own = (host for host in hosts if host not in self.shared)
         return {name for host in own for name, is_stated in self._senders.get(host, {}).items() if is_stated}

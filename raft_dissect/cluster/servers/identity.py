@@ -130,7 +130,7 @@ class Identities:
         key = (stream.number, False)
         if key not in self._cache:
             known = self.directory.advertised(str(stream.destination))
-            self._cache[key] = known or self._at_host(stream.destination, stream.source)
+            self._cache[key] = known or self._at_host(stream.destination, stream)
         return self._cache[key]
 
     def _infer_sender(self, stream: Stream) -> Identity:
@@ -139,11 +139,11 @@ class Identities:
             return Identity(candidate, self._addresses.get(candidate), "inferred")
         if stream.source.host in _SHARED_LOOPBACK:
             return _UNKNOWN
-        return self._at_host(stream.source, stream.destination)
+        return self._at_host(stream.source, stream)
 
-    def _at_host(self, end: Endpoint, other: Endpoint) -> Identity:
+    def _at_host(self, end: Endpoint, stream: Stream) -> Identity:
         """Return the only server that connects from a host or listens on it; otherwise an unknown identity."""
-        ids = () if end.host == other.host else self.directory.stated_on(end.host)
+        ids = () if self.directory.is_within_host(stream) else self.directory.stated_on(end.host)
         id_ = next(iter(ids)) if len(ids) == 1 else None
         return Identity(id_, self._addresses.get(id_), "inferred") if isinstance(id_, int) else _UNKNOWN
 

@@ -276,13 +276,13 @@ class Servers:
         known = self._receivers.get(stream.number)
         if known is not None:
             return known
-        name = _name_of(stream.destination, stream.source, ephemeral=False)
+        name = self._name_of(stream.destination, stream, ephemeral=False)
         if (source := self._in_same_process(name)) != name and not self.directory.has_listener(source):
             self._rename(source, name)
         return self._remember(stream, False, self._server(self.identities.receiver(stream), name))
 
     def _source_name(self, stream: Stream) -> str:
-        return self._in_same_process(_name_of(stream.source, stream.destination, ephemeral=True))
+        return self._in_same_process(self._name_of(stream.source, stream, ephemeral=True))
 
     def _in_same_process(self, host: str) -> str:
         """Return the name that the traced process at a host already has; otherwise that host."""
@@ -300,7 +300,7 @@ class Servers:
         sender, receiver = self.identities.sender(stream).id, self.identities.receiver(stream).id
         return (
             self._source_name(stream) if sender is None else sender,
-            _name_of(stream.destination, stream.source, ephemeral=False) if receiver is None else receiver,
+            self._name_of(stream.destination, stream, ephemeral=False) if receiver is None else receiver,
         )
 
     def _remember(self, stream: Stream, sends: bool, server: Server) -> Server:
@@ -343,9 +343,8 @@ class Servers:
         self._by_id[id_] = server
         return server
 
-
-def _name_of(end: Endpoint, other: Endpoint, ephemeral: bool) -> str:
-    """Return a name for a server whose id is unknown. If servers share a host, the name includes the port."""
-    if end.host == other.host or end.host.startswith("127."):
-        return f"{end} (sender)" if ephemeral else str(end)
-    return end.host
+    def _name_of(self, end: Endpoint, stream: Stream, *, ephemeral: bool) -> str:
+        """Return a name for a server whose id is unknown. If servers share a host, the name includes the port."""
+        if self.directory.is_within_host(stream) or end.host.startswith("127."):
+            return f"{end} (sender)" if ephemeral else str(end)
+        return end.host

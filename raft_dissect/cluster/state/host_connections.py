@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts.hosts import Attempts, HostView
+from raft_dissect.cluster.state.handshakes import exchange_raft
 from raft_dissect.cluster.state.host_filtering import with_filtering
 from raft_dissect.cluster.state.writes import is_recent, least_round_trip
 from raft_dissect.cluster.thresholds import MIN_REFUSALS, RECENT_NS
@@ -42,6 +43,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
         slow_to_answer=tuple(name for name, wait_ns in waits.items() if wait_ns < _SHORT_NS),
         unconnected=tuple((name, _dial_outcome(name, evidence)) for name in _unconnected(view, facts, evidence)),
         awaited=tuple(_awaited(facts, evidence)),
+        is_looped=view.server is not None and exchange_raft(view.server, view.server, evidence),
         statement_waits=_statement_waits(view, facts, evidence),
         seemingly_failing_ns=tuple(
             answered_ns

@@ -77,6 +77,8 @@ def members_up(members: Quorum, *, leads: bool) -> str:
     if not members.shows_all:
         up += f", {len(members.unseen)} unknown" if members.unseen else ""
         return f"{up}; there may be more outside the capture"
+    if leads and len(members.unseen) == len(members.voters):  # the leader sends from an unlisted address
+        return f"no {kind} is identified in the capture"
     if members.unseen:
         least = "at least " if members.up or leads else ""
         up = f"{least}{up}; {counted(len(members.unseen), kind)} not visible in the capture"
