@@ -108,8 +108,18 @@ def _address_missing(facts: ClusterFacts, view: HostView, name: ServerName, own:
         summary += f", while the name of {server(other)} resolves to its host"
     elif other is not None:
         summary += f", but that of {server(other)}"
-        advice = advice._replace(action="check DHCP and the addresses of both hosts, which may have been swapped")
+        swapped = "check DHCP and the addresses of both hosts, which may have been swapped"
+        advice = advice._replace(action=f"{swapped}, and whether this data directory was copied from the other host")
+        if view.is_stopped:  # if the directory is a copy, the real server is running, and has its address
+            summary = f"this host has the data of {server(name)}, but the address of {server(other)}, and runs neither"
+            advice = Advice(advice.action, "Do not start a copy: two servers with one id can lose data.")
+            return Finding.of("warning", "address_missing", Description(summary), advice, (name,), ())
     return _finding("address_missing", name, Description(summary, "" if own.resolved else detail), advice)
+
+
+def _has_other_address(view: HostView) -> bool:
+    """Whether a host has another member's IP address instead of its own, so that it is unclear whose host it is."""
+    return view.facts.address_instead is not None and not (view.facts.own and view.facts.own.resolved)
 
 
 def _network(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[Finding]:
@@ -254,7 +264,7 @@ def _process(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
     if is_looping:
         text = Description("is in a restart loop", f"it started {host.recent_starts} times within {RECENT_SECONDS} s")
         yield _finding("keeps_restarting", name, text, Advice("check its log for the reason"))
-    elif view.is_stopped and is_absent:
+    elif view.is_stopped and is_absent and not _has_other_address(view):
         yield _not_running(facts, view, name)
     if process is None or view.is_stopped:
         return

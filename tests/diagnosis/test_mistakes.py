@@ -20,6 +20,12 @@ from tests.support.paths import TEST_DATA
         ("forced-recovery.probed", "unknown: server node1 is not running", "reaches no other member"),
         # Host 3 runs a copy of member 2's directory.
         ("cloned-directory", "server 10.77.0.3 has the id of server 10.77.0.2", "is set to use"),
+        # Host 2 has a copy of member 1's directory, with which it cannot start. Member 1 is running.
+        ("cloned-directory.stopped", "copied from the other host", "is not running"),
+        # Every host drops ICMPv6.
+        ("no-icmpv6-anywhere", "check that its firewall admits ICMPv6", "MTU"),
+        # The interface of host 3 has an MTU of 100, and its healthy peers' handshakes do not arrive.
+        ("tiny-mtu", "address of server 10.77.0.3 first", "quorum is probably lost"),
         # The OUTPUT chain of node3 rejects SYNs, so its connections fail with ECONNREFUSED.
         ("outbound-rejected", "its own firewall", "is down"),
         # Member 3 is killed, and a listener at its address closes every connection.

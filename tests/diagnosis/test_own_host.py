@@ -32,7 +32,7 @@ def named(facts, *resolved):
 def test_a_stopped_member_with_the_address_of_another_does_not_blame_it_for_its_own_refusal(capture):
     facts = host(1, probes={2: "refused"}, process=None, has_address=False, address_instead=address(2))
     line = run("health", capture(facts)).out
-    assert f"server node1 does not have its address {address(1)}, but that of server node2" in line
+    assert "has the data of server node1, but the address of server node2" in line
     assert "refuses" not in line
     assert "quorum is probably lost" not in line
     assert "restore" not in line  # another host may have it

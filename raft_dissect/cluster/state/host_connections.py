@@ -151,16 +151,20 @@ def _attempts(
     resets = (
         lost for lost in current if lost.kind == "refused" and lost.last.time_ns >= view.place.time_ns - SECOND_NS
     )
-    # A host cannot answer a peer to which it has no route, or whose MAC address it cannot resolve.
+    # A host cannot answer a peer without a route to it, or without its MAC address, which a neighbour request includes.
     unresolved = {
         to for to in peers for at in here if observations.neighbours.is_unanswered(at, to, end_ns - RECENT_NS)
     }
-    routed = {host: name for host, name in peers.items() if name not in view.unreachable and host not in unresolved}
+    routed = {host for host, name in peers.items() if name not in view.unreachable}
     unheard = _unheard(port, observations)
     answered = {client for client, listener in unheard if listener in here}
     other_mac = _other_mac(here, observations)
     ignored = (peers[to] for (client, to), count in unheard.items() if client in here and to in peers and count > 1)
-    tried = [(routed[sender], host, kind) for sender, host, kind in failures if sender in routed.keys() - answered]
+    tried = [
+        (peers[sender], host, kind)
+        for sender, host, kind in failures
+        if sender in routed - answered and (sender not in unresolved or (kind == "unresolved" and host in here))
+    ]
     # A peer may connect from a second address. A firewall that once let a host in is not meant to exclude it.
     callers = {split(caller)[0] for caller in view.facts.process.callers} if view.facts.process else set()
     tried += [failure for failure in failures if failure[0] in callers - {*here, *peers} and failure[1] in here]
@@ -182,7 +186,7 @@ def _attempts(
         blocked_outsider=min({*blocked} - {*here, *peers, *callers}, default=None),
         untrusted_outsider=min(untrusted - {*here, *peers}, default=None),
         untrusted_peers=tuple(dict.fromkeys(name for host, name in peers.items() if host in either_way - here)),
-        is_resetting=any(lost.sender in routed and split(lost.address)[0] in here for lost in resets),
+        is_resetting=any(lost.sender in routed - unresolved and split(lost.address)[0] in here for lost in resets),
         ignored=() if other_mac else tuple(dict.fromkeys(ignored)),
         other_mac=other_mac,
     )

@@ -91,6 +91,9 @@ def _conclusive_probes(view: HostView, attempts: Attempts) -> tuple[tuple[Server
     # A rule that resets a peer's packets also resets its responses to a probe.
     silent = (name for name, probe in view.probes if probe.outcome == "timeout" and name in attempts.failing)
     untested = *attempts.unsent, *attempts.unresolved, *(silent if attempts.is_resetting else ())
+    if not any(view.responds(name) for name, _ in view.probes if name != view.server):
+        # If a peer's data does not arrive, neither may its part of the handshake.
+        untested += tuple(n for n, probe in view.probes if probe.outcome == "stalled" and n in attempts.undelivered)
     return tuple(
         (name, probe) for name, probe in view.probes if probe.outcome not in own_doing and name not in untested
     )
