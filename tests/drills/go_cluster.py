@@ -130,8 +130,9 @@ class GoDrillCluster(Rig[_Node]):
         return self._hosts.get(address)
 
     def _with(self, role: int, line: Record) -> tuple[int, ...]:
-        hosts = self._hosts
-        return tuple(sorted(hosts[member["Address"]] for member in line["members"] or () if member["Role"] == role))
+        """A polled list can have a garbled address, whose member is left out."""
+        hosts = (self._host(member["Address"]) for member in line["members"] or () if member["Role"] == role)
+        return tuple(sorted(filter(None, hosts)))
 
 
 @contextmanager

@@ -1,17 +1,19 @@
-"""The scenarios in which every server is sound, and the network between them is not."""
+"""The scenarios in which the network between the servers is at fault, or hides the fault."""
 
 from __future__ import annotations
 
 import socket
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from tests.soak.hosts.lab import DEGRADED, NO_LEADER, Truth
+from tests.drills import clock
+from tests.soak.hosts.lab import DEGRADED, NO_LEADER, Truth, any_of
 from tests.support.rig.network import BRIDGE, EDGE
 
 if TYPE_CHECKING:
     from tests.soak.hosts.lab import Lab
 
-_HUB = 0
+_HUB, _PROXY_PORT = 0, 3128
 _SO_SNDBUFFORCE, _DISCARD_PORT = 32, 9
 _BLACK_HOLE = "full-sized packets from .* are lost"
 
@@ -58,6 +60,52 @@ def stateless_firewall(lab: Lab) -> None:
     victim = lab.members[2]
     lab.network.firewall(victim, "-i", EDGE, "-p", "tcp", "!", "--dport", str(lab.cluster.port), "-j", "DROP")
     lab.expect_later(Truth([DEGRADED], [victim], "own (link and )?firewall"), [victim, lab.members[0]])
+
+
+def _close_connections(lab: Lab, host: int, port: int) -> None:
+    """Listen like a proxy whose backend is down."""
+    listener = lab.situation.cleanup.enter_context(lab.network.socket(host))
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    listener.bind((lab.network.ip(host), port))
+    listener.listen()
+    listener.settimeout(0.1)
+
+    def close_one() -> None:
+        with suppress(TimeoutError):
+            listener.accept()[0].close()
+
+    lab.situation.repeat(close_one, 0)
+
+
+def _redirect_peers(lab: Lab, host: int, port: int) -> None:
+    """Lead a member's new connections to a port of its own host, and end the existing ones."""
+    own, match = lab.network.ip(host), f"-p tcp --dport {lab.cluster.port}"
+    _shell(lab, host, f"iptables -t nat -A OUTPUT {match} ! -d {own} -j DNAT --to-destination {own}:{port}")
+    _shell(lab, host, f"ss -K dport = {lab.cluster.port}")
+
+
+def proxy_without_backend(lab: Lab) -> None:
+    """The leader must name the address without a probe."""
+    leader, _, victim = lab.members
+    lab.inflict("kill", victim)
+    clock.sleep(1)
+    _close_connections(lab, victim, lab.cluster.port)
+    clock.sleep(5)
+    lab.judge(Truth([DEGRADED], [victim], elsewhere="closed without a handshake"), lab.check("--quiet", [leader]))
+
+
+def egress_proxy(lab: Lab) -> None:
+    """A transparent proxy on a follower's host closes its connections, which must implicate none of its peers."""
+    leader, _, victim = lab.members
+    _close_connections(lab, victim, _PROXY_PORT)
+    _redirect_peers(lab, victim, _PROXY_PORT)
+    lab.expect_later(Truth([DEGRADED], [victim], f"NAT rule on server {any_of([victim])}"), [victim, leader])
+
+
+def dials_itself(lab: Lab) -> None:
+    leader, _, victim = lab.members
+    _redirect_peers(lab, victim, lab.cluster.port)
+    lab.expect_later(Truth([DEGRADED], [victim], "Raft messages to itself"), [victim, leader])
 
 
 def saturated_uplink(lab: Lab) -> None:
