@@ -13,14 +13,19 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.cluster.facts.hosts import FailedSession
     from raft_dissect.cluster.network.evidence import Evidence
 
-_CLOSED = "accepted, but closed without a handshake"
+_OUTCOMES: dict[FailedSession, str] = {
+    "closed": "accepted, but closed without a handshake",
+    "foreign": "answered by a program that does not use TLS",
+    "stalled": "accepted, but get no handshake",
+}
 
 
 def stalled_handshakes(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
     """Yield the running servers whose latest handshakes all went unanswered."""
-    missing = facts.still_missing
+    missing = facts.still_missing.union(*(view.attempts.intercepted for view in facts.hosts))
     missing |= {end for fault in facts.link_faults if fault.ended is None for end in (fault.sender, fault.receiver)}
     for name in (known.name for known in facts.servers if evidence.sees_tls_hellos and known.name not in missing):
         if evidence.at_port(name, "stalled").last_until(evidence.end.time_ns - HANDSHAKE_NS) is None:
@@ -66,25 +71,27 @@ def _described(name: ServerName, group: Sequence[Dismissal], *, is_ongoing: bool
     is_foreign = any(found.is_foreign for found in group if found.server == name or not clients)
     if not clients:
         listeners = sorted({found.server for found in group}, key=str)
-        return interception(name, listeners, is_foreign=is_foreign, is_ongoing=is_ongoing)
+        return interception(name, listeners, "foreign" if is_foreign else "closed", is_ongoing=is_ongoing)
     if is_foreign:
         return other_program(name, is_ongoing=is_ongoing)
     action = f"check the log and the TLS settings of {server(name)}, and any proxy or firewall on the path"
-    return Description(_outcome(clients, [name], _CLOSED, is_ongoing=is_ongoing)), Advice(action)
+    return Description(_outcome(clients, [name], "closed", is_ongoing=is_ongoing)), Advice(action)
 
 
 def interception(
-    client: ServerName, listeners: Sequence[ServerName], *, is_foreign: bool, is_ongoing: bool = True
+    client: ServerName, listeners: Sequence[ServerName], outcome: FailedSession, *, is_ongoing: bool = True
 ) -> tuple[Description, Advice]:
     """Describe a member whose connections may not be reaching its peers, although something accepts them."""
-    outcome = "answered by a program that does not use TLS" if is_foreign else _CLOSED
     action = f"check for a proxy or a NAT rule on {server(client)} or on the path"
     advice = Advice(f"{action}, then run `health` on {servers(listeners)}")
     return Description(_outcome([client], listeners, outcome, is_ongoing=is_ongoing)), advice
 
 
-def _outcome(clients: Sequence[ServerName], listeners: Sequence[ServerName], outcome: str, *, is_ongoing: bool) -> str:
-    return f"connections from {servers(clients)} to {servers(listeners)} {'are' if is_ongoing else 'were'} {outcome}"
+def _outcome(
+    clients: Sequence[ServerName], listeners: Sequence[ServerName], outcome: FailedSession, *, is_ongoing: bool
+) -> str:
+    verb = "are" if is_ongoing else "were"
+    return f"connections from {servers(clients)} to {servers(listeners)} {verb} {_OUTCOMES[outcome]}"
 
 
 def other_program(name: ServerName, *, is_ongoing: bool = True) -> tuple[Description, Advice]:

@@ -9,7 +9,6 @@ from raft_dissect.cluster.state.health import follows, health
 from raft_dissect.cluster.state.hosts import (
     has_leader,
     has_responding_quorum,
-    intercepted,
     is_confined,
     is_sending,
     is_unreachable,
@@ -54,7 +53,7 @@ def peer_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     """Yield what one host has found out about all members, its own included."""
     yield from _addresses(facts, view)
     yield from _wrong_records(facts, view)
-    yield from _intercepted(facts, view)
+    yield from _intercepted(view)
     yield from _failed_probes(facts, view)
     yield from _uncaptured_denials(view)
     yield from _black_holes(facts, view)
@@ -123,9 +122,9 @@ def leave_loopback(member: Member) -> str:
     )
 
 
-def _intercepted(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
-    if view.server is not None and (peers := intercepted(facts, view)):
-        text, advice = interception(view.server, peers, is_foreign=not {*peers} <= {*view.closing})
+def _intercepted(view: HostView) -> Iterator[Finding]:
+    if view.server is not None and view.attempts.intercepted:
+        text, advice = interception(view.server, view.attempts.intercepted, view.attempts.interception)
         yield _warning("probe_failed", [view.server], text, advice)
 
 
@@ -136,11 +135,11 @@ def _failed_probes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
         if not lacks_address(facts, view):
             yield isolation
         return
-    known = {other.server for other in facts.hosts if not other.accepts_connections}.union(intercepted(facts, view))
+    inspected = {other.server for other in facts.hosts if not other.accepts_connections}
     since_ns = view.place.time_ns - _ROUND_NS
     returned = {absence.server for absence in facts.absences if absence.ended and absence.ended.time_ns > since_ns}
     for name, probe in view.probes:
-        is_known = name in known or (name == view.server and not _is_own_fault(facts, view))
+        is_known = name in inspected or (name == view.server and not _is_own_fault(facts, view))
         has_failed = probe.outcome != "responded" or name in view.closing
         if has_failed and not (is_known or (name in returned and is_sending(facts, name))):
             yield _failed_probe(facts, view, name, probe)
@@ -338,14 +337,16 @@ def certificate_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]
     # An application may trust several issuers, which shows when the server takes part in Raft.
     trusted = [name for name, _ in view.probes if leader and (name == leader.leader or follows(facts, name, leader))]
     issuers = {name: probe.issuer for name, probe in view.probes if probe.issuer}
-    advice = Advice("check whether it was reinstalled, or its certificate was replaced")
     for name in view.strangers:
-        if (name == view.server and view.is_stopped and name not in issuers) or name in intercepted(facts, view):
-            continue  # these have findings of their own
+        if name == view.server and view.is_stopped and name not in issuers:
+            continue  # `not_running`
         if name not in issuers:
             yield _warning("certificate_foreign", [name], *other_program(name))
         elif name not in trusted:
             summary = f"{server(name)} presents a certificate that is foreign to the cluster"
+            advice = Advice("check whether it was reinstalled, or its certificate was replaced")
+            if name == view.server and not view.is_stopped:  # the others' certificate may be a proxy's
+                advice = Advice(f"{advice.action}, and for a proxy that intercepts its TLS connections")
             yield _warning("certificate_foreign", [name], Description(summary, "the others share an issuer"), advice)
     if len(issuers) == len({*issuers.values()}) == 2 and not issuers.keys() <= {*trusted}:
         names = sorted(issuers, key=trusted.__contains__)

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.hosts import (
     has_responding_quorum,
-    intercepted,
     lacks_address,
     reaches_a_peer,
     voters_of,
@@ -190,6 +189,7 @@ def is_waiting_voter(facts: ClusterFacts, view: HostView) -> bool:
     """Whether a running voter has a faulty peer. The peer's fault alone does not say that the leader is missing."""
     peers = ((name, probe) for name, probe in view.probes if name != view.server)
     has_faulty_peer = any(not view.responds(name) or probe.is_api_unavailable for name, probe in peers)
+    has_faulty_peer = has_faulty_peer or bool(view.attempts.intercepted)
     is_running = view.server in voters_of(facts) and view.own_probe == "responded"
     return has_faulty_peer and is_running and not facts.may_have_dropped_heartbeats
 
@@ -219,7 +219,7 @@ def probed_quorum(facts: ClusterFacts, view: HostView, members: Quorum) -> Step 
         is_lost = voters and len(voters - failed) < majority(len(voters))
         return _too_few(facts, members) if is_lost else None
     is_alone = all(name == view.server for name, _ in view.probes)
-    is_misled = view.facts.address_instead or view.misled or intercepted(facts, view)
+    is_misled = view.facts.address_instead or view.misled or view.attempts.intercepted
     if is_alone or is_misled or has_responding_quorum(facts, view):
         return None
     if reaches_a_peer(view):

@@ -67,6 +67,19 @@ def test_a_server_may_turn_a_stranger_away(tmp_path):
         ("intercepted", "proxy or a NAT rule on server 10.77.3.3", "TLS settings of server 10.77.2.2"),
         # The same for member 2, and the proxy responds in HTTP.
         ("intercepted.probe", "proxy or a NAT rule on server 10.77.2.2", "another program responds"),
+        # The router passes the connections of node3 to a proxy that never responds.
+        ("intercepted.stalled", "proxy or a NAT rule on server node3", "is hung"),
+        ("intercepted.stalled", "degraded: server node2 is leader", "file descriptors"),
+        # The router passes those of member 2 to a closed port of its own.
+        ("intercepted.refused", "a firewall on the path rejects", "check its listener"),
+        # A proxy on the router presents its own certificate to node2.
+        ("intercepted.certificate", "proxy that intercepts its TLS connections", "server node1"),
+        # Host 2 passes its peers' connections to a proxy that never responds.
+        ("inbound-stalled", "get no response", "is hung"),
+        # Host 2 resolves both peers to another host, which refuses it, while the leader's heartbeats arrive.
+        ("stale-names", "degraded: server 10.77.0.3 is leader", "too few voters"),
+        ("stale-names", "check DNS", "same MAC address"),
+        ("names-of-one-host", "to the same host, 10.77.0.254", "has been down"),
         # A NAT rule of host 2 leads its connections back to itself.
         ("dials-itself", "server 10.77.0.2 sends its Raft messages to itself", "not up to date"),
         # Host 2 resolves the leader's name to its own address.

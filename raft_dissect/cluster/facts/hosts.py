@@ -6,6 +6,7 @@ from typing import Literal, NamedTuple
 
 from raft_dissect.cluster.facts.network import Unreached
 from raft_dissect.cluster.facts.servers import ServerName
+from raft_dissect.cluster.thresholds import BLOCKED_NS
 from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Member, Place
@@ -31,6 +32,10 @@ class ListedServer(NamedTuple):
 
     server: ServerName
     member: Member
+
+
+FailedSession = Literal["closed", "foreign", "stalled"]
+"""What an accepted connection got instead of a handshake: a close, a response without TLS, or nothing."""
 
 
 class Attempts(NamedTuple):
@@ -75,6 +80,9 @@ class Attempts(NamedTuple):
     """
     is_unresolvable: bool = False
     """Whether the host has the server's address, but leaves the neighbour requests of `failing` for it unanswered."""
+    intercepted: tuple[ServerName, ...] = ()
+    """The peers that all fail in the same way after accepting a connection, so that a proxy may answer for them."""
+    interception: FailedSession = "closed"
 
     @property
     def unsent(self) -> tuple[ServerName, ...]:
@@ -174,6 +182,11 @@ class HostView(NamedTuple):
     def misled(self) -> tuple[ServerName, ...]:
         """The peers to which this host's packets may not be addressed, so that a failure says nothing about them."""
         return tuple(name for name in (*self.shadowed, *self.same_address, *self.misresolved) if name != self.server)
+
+    @property
+    def overdue(self) -> tuple[ServerName, ...]:
+        """The members that have answered no handshake for longer than a loaded server takes."""
+        return tuple(name for name, wait_ns in self.awaited if wait_ns >= BLOCKED_NS)
 
     @property
     def unrouted(self) -> tuple[ServerName, ...]:

@@ -44,7 +44,8 @@ def _exclusions(
     rebound = {name for found in facts.rebindings for name in found.servers}  # a second host would look the same
     refusals = [lost for lost in failures if lost.kind == "refused" and rebound.isdisjoint(lost[:2])]
     proven = {lost for lost in refusals if _ignores_resets(lost, evidence)}
-    running = (lost for lost in refusals if lost in proven or _kept_running(lost, facts, evidence))
+    running = [lost for lost in refusals if lost in proven or _kept_running(lost, facts, evidence)]
+    proven |= {lost for lost in running if evidence.has_foreign_resets(lost.address)}
     return proven, [lost for lost in running if not _reaches_a_member(lost, facts, evidence)]
 
 

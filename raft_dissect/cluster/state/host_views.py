@@ -10,6 +10,7 @@ from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.host_connections import with_connections
 from raft_dissect.cluster.state.host_filtering import probe_target
 from raft_dissect.cluster.state.hosts import is_sending
+from raft_dissect.cluster.state.interception import with_interception
 from raft_dissect.cluster.state.rosters import listed_servers
 from raft_dissect.cluster.thresholds import QUEUED_SECONDS, RECENT_NS, STABLE_NS
 from raft_dissect.util.addresses import split
@@ -36,7 +37,7 @@ def host_views(facts: ClusterFacts, evidence: Evidence, inspected: Inspected) ->
     unfiltered = (_view(found, facts.listed, evidence) for found in inspected.inspections)
     views = [_attributed(view, facts, evidence, observations) for view in unfiltered]
     if len(views) == 1:  # merged captures also have packets that never arrived at this host
-        views = [with_connections(views[0], facts, evidence, inspected)]
+        views = [with_interception(with_connections(views[0], facts, evidence, inspected), facts)]
     return tuple(view._replace(disconnected=_disconnected(facts, evidence)) for view in views)
 
 

@@ -145,17 +145,15 @@ def reaches_a_peer(view: HostView) -> bool:
     return any(probe.outcome in ("responded", *_ANSWERED) for name, probe in view.probes if name != view.server)
 
 
-def intercepted(facts: ClusterFacts, view: HostView) -> list[ServerName]:
-    """Return the peers whose probes something accepted without starting TLS, if that may be on this host's own path.
+def wrongly_dialled(facts: ClusterFacts, view: HostView) -> set[ServerName]:
+    """Return the peers that a follower seeks at a wrong address, and the hosts that it dials instead.
 
-    It is not if another peer responds. A single peer is the suspect, unless it leads.
+    Unlike a leader's, its failures do not keep them from working.
     """
-    peers = [(name, probe) for name, probe in view.probes if name != view.server]
-    names = [name for name, probe in peers if name in view.closing or (probe.issuer == 0 and name in view.strangers)]
-    if view.server is None or view.server in view.closing or any(probe.issuer for _, probe in peers):
-        return []
-    leader = health(facts).leader
-    return sorted(names, key=str) if names[1:] or (leader is not None and leader.leader in names) else []
+    if facts.current_leader is None or facts.current_leader.leader == view.server:
+        return set()
+    hosts = (host for name, member in facts.listed if name in view.misled for host in member.hosts)
+    return {name for name in (*view.misled, *hosts) if name != view.server}
 
 
 def singled_out(facts: ClusterFacts, view: HostView) -> list[ServerName]:
@@ -200,6 +198,11 @@ def is_hung(facts: ClusterFacts, view: HostView) -> bool:
     return is_due and facts.last_seen(view.server) is None and not (view.is_spare or view.is_sole_voter)
 
 
+def stalls_its_peers(facts: ClusterFacts, view: HostView) -> bool:
+    """Whether a server without a leader leaves handshakes unanswered, so that its peers cannot deliver responses."""
+    return view.server in view.overdue and not has_leader(facts, view)
+
+
 def is_confined(facts: ClusterFacts, view: HostView) -> bool:
     """Whether a server listens only on loopback, although it has remote peers and no proxy connects it to them."""
     is_remote = not all(is_loopback(host) for member in view.facts.members for host in member.hosts)
@@ -208,9 +211,9 @@ def is_confined(facts: ClusterFacts, view: HostView) -> bool:
 
 
 def is_unreachable(facts: ClusterFacts, view: HostView) -> bool:
-    """Whether a fault of this host keeps the peers from connecting to it. Raft responds on the peer's connection."""
+    """Whether a fault at this host keeps its peers' responses away. Raft responds on the peer's connection."""
     is_deaf = view.facts.process is not None and (not view.accepts_connections or is_confined(facts, view))
-    is_cut_off = 0 < len(view.unrouted) >= len(facts.listed) - 1
+    is_cut_off = bool(view.attempts.intercepted) or 0 < len(view.unrouted) >= len(facts.listed) - 1
     return is_deaf or is_cut_off or lacks_address(facts, view) or is_uncontacted(facts, view) or is_blocked(facts, view)
 
 

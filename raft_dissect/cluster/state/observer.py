@@ -16,7 +16,13 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.network.loss_rates import may_be_own_loss
 from raft_dissect.cluster.state.causes import STOPPED, attempts, verdict
-from raft_dissect.cluster.state.hosts import is_unreachable, may_lead_unseen, singled_out
+from raft_dissect.cluster.state.hosts import (
+    is_unreachable,
+    may_lead_unseen,
+    singled_out,
+    stalls_its_peers,
+    wrongly_dialled,
+)
 from raft_dissect.cluster.state.overheard import without_overheard
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Place
@@ -205,10 +211,12 @@ class Observers:
         self._unreachable = {view.server for view in facts.hosts if is_unreachable(facts, view)}
         self._delayed = {view.server for view in facts.hosts if view.has_slow_link}
         """The inspected servers whose heartbeats may be so late that healthy followers request votes."""
-        self._late = {view.server for view in facts.hosts if view.reads_late}
+        self._late = {view.server for view in facts.hosts if view.reads_late or stalls_its_peers(facts, view)}
+        """The inspected servers that may not read the responses in time. Their kernels still see each packet."""
         self._singled_out = {name for view in facts.hosts for name in singled_out(facts, view)}
         self._may_lead = {name for view in facts.hosts[:1] for name in may_lead_unseen(facts, view)}
         self._misled = {name for view in facts.hosts for name in view.misled}
+        self._untested = {name for view in facts.hosts for name in wrongly_dialled(facts, view)}
         self._unsent = {name for view in facts.hosts for name in view.attempts.unsent}
         self._stuck = {(view.server, peer) for view in facts.hosts for peer in view.unacknowledging}
         """The links on which an inspected host's kernel keeps retransmitting. A short capture may not show that."""
@@ -222,6 +230,8 @@ class Observers:
         """Return the observable part of an episode, with the outcomes for both addresses and for the observer."""
         if episode.evidence in ("host", "probe"):
             return episode  # neither depends on the capture, or on a connection that the peer opens
+        if episode.server in self._untested:
+            return None
         if episode.server in self._misled:
             return episode.observing("address rebound", "observer rebound")
         if episode.server in self._unsent and episode.evidence == "refused" and episode.ended is None:
