@@ -411,7 +411,7 @@ def _uncontacted(view: HostView, name: ServerName, own: Member) -> Finding:
     if view.attempts.is_turned_away:
         text = Description(
             "was probably removed from the cluster or its trust store, because its peers close all its connections",
-            detail,
+            "a majority of the voters is running",
         )
         advice = Advice("check the member list and the trusted certificates on another member")
         return _finding("not_contacted", name, text, advice)

@@ -22,6 +22,8 @@ from tests.support.paths import TEST_DATA
         ("cloned-directory", "server 10.77.0.3 has the id of server 10.77.0.2", "is set to use"),
         # Host 2 has a copy of member 1's directory, with which it cannot start. Member 1 is running.
         ("cloned-directory.stopped", "copied from the other host", "is not running"),
+        # node2 has restarted with a new server.crt, which its peers do not trust. Without --probe.
+        ("new-server-certificate", "trust store", "its disk"),
         # Every host drops ICMPv6.
         ("no-icmpv6-anywhere", "check that its firewall admits ICMPv6", "MTU"),
         # The interface of host 3 has an MTU of 100, and its healthy peers' handshakes do not arrive.

@@ -70,6 +70,8 @@ def test_a_server_may_turn_a_stranger_away(tmp_path):
         # The router passes the connections of node3 to a proxy that never responds.
         ("intercepted.stalled", "proxy or a NAT rule on server node3", "is hung"),
         ("intercepted.stalled", "degraded: server node2 is leader", "file descriptors"),
+        # The same on the host of a spare, which sees no leader, in a cluster of seven.
+        ("intercepted.spare", "proxy or a NAT rule on server 10.77.0.6", "quorum is probably lost"),
         # The router passes those of member 2 to a closed port of its own.
         ("intercepted.refused", "a firewall on the path rejects", "check its listener"),
         # A proxy on the router presents its own certificate to node2.

@@ -34,6 +34,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     """Add what the captured connections show. The capture must be from this host alone."""
     observations, end_ns = inspected.observations, evidence.end.time_ns
     attempts = _attempts(view, facts.listed, observations, inspected.unreached, end_ns)
+    attempts = attempts._replace(is_turned_away=_is_turned_away(view, facts, observations, end_ns))
     view = with_filtering(view._replace(attempts=attempts), facts, evidence, observations)
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
     waits = {name: wait_ns for name, wait_ns in _client_waits(evidence, inspected) if name != view.server}
@@ -181,7 +182,6 @@ def _attempts(
         failing=tuple(dict.fromkeys(failing or resolving)),
         is_unresolvable=bool(resolving),
         other_host=next((host for _, host, _ in tried if host not in here and host not in peers), None),
-        is_turned_away=own.role == "voter" and _is_turned_away(view, here, peers, observations, end_ns),
         refused_outsider=next(outsiders, None) if view.is_on_loopback else None,
         blocked_outsider=min({*blocked} - {*here, *peers, *callers}, default=None),
         untrusted_outsider=min(untrusted - {*here, *peers}, default=None),
@@ -231,17 +231,23 @@ def _has_connected_since(failure: Unreached, observations: Observations) -> bool
     return any(timeline.first_from(failure.last.time_ns + 1) for timeline in accepted)
 
 
-def _is_turned_away(
-    view: HostView, here: Collection[str], peers: Collection[str], observations: Observations, end_ns: int
-) -> bool:
-    """Whether peers that serve their API close every connection from this host soon after it opens."""
+def _is_turned_away(view: HostView, facts: ClusterFacts, observations: Observations, end_ns: int) -> bool:
+    """Whether peers that serve their API close every connection from this voter soon after it opens."""
+    own, leadership = view.facts.own, facts.current_leader
+    if own is None or own.role != "voter":
+        return False
+    here, peers = {*map(canonical, own.hosts)}, _peers(view, facts.listed)
     routes = [
         route for client, address, route in observations.all_routes() if client in here and split(address)[0] in peers
     ]
     begun = (each.accepted or view.first for route in routes for each in route.open if each.is_established)
     is_brief = all(end_ns - place.time_ns < _SHORT_NS for place in begun)
     closed = sum(len(route.ended(view.first.time_ns)) for route in routes)
-    is_served = any(probe.api_status and not probe.is_api_unavailable for _, probe in view.probes)
+    probes = (probe for name, probe in view.probes if name != view.server)
+    is_served = any(probe.api_status and not probe.is_api_unavailable for probe in probes)
+    # Without probes: a daemon that leads serves its peers, and only LXD and Incus check trust after the handshake.
+    is_led = bool(leadership and leadership.leader != view.server and view.facts.has_default_timers)
+    is_served = is_served or (is_led and any(route.timelines("secured") for route in routes))
     return is_brief and closed >= _TURNED_AWAY and is_served
 
 

@@ -175,7 +175,8 @@ def is_uncontacted(facts: ClusterFacts, view: HostView) -> bool:
         return False
     is_due = (facts.end or view.place).time_ns - view.first.time_ns >= facts.timing.following_ns
     is_settled = view.place.time_ns - process.started_ns >= facts.timing.reconnect_ns
-    return is_due and is_settled and has_responding_quorum(facts, view)
+    is_led = view.attempts.is_turned_away and facts.current_leader is not None
+    return is_due and is_settled and (is_led or has_responding_quorum(facts, view))
 
 
 def is_blocked(facts: ClusterFacts, view: HostView) -> bool:
@@ -213,7 +214,8 @@ def is_confined(facts: ClusterFacts, view: HostView) -> bool:
 def is_unreachable(facts: ClusterFacts, view: HostView) -> bool:
     """Whether a fault at this host keeps its peers' responses away. Raft responds on the peer's connection."""
     is_deaf = view.facts.process is not None and (not view.accepts_connections or is_confined(facts, view))
-    is_cut_off = bool(view.attempts.intercepted) or 0 < len(view.unrouted) >= len(facts.listed) - 1
+    is_cut_off = 0 < len(view.unrouted) >= len(facts.listed) - 1
+    is_cut_off = is_cut_off or (bool(view.attempts.intercepted) and not has_leader(facts, view))
     return is_deaf or is_cut_off or lacks_address(facts, view) or is_uncontacted(facts, view) or is_blocked(facts, view)
 
 

@@ -7,6 +7,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.state.hosts import is_sending
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS
+
 if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.facts.hosts import FailedSession, HostView
@@ -22,9 +25,11 @@ def with_interception(view: HostView, facts: ClusterFacts) -> HostView:
     dismissing = foreign.union(view.closing)
     if len(dismissing) > 1 or leader in dismissing:
         return _intercepted(view, dismissing, "foreign" if foreign else "closed")
-    # Several hosts can hang on shared storage, but one that sends heartbeats has not.
-    stalled = {name for name, probe in peers if probe.outcome == "stalled"}.union(view.overdue) - {view.server}
-    return _intercepted(view, stalled, "stalled") if len(stalled) > 1 and leader in stalled else view
+    probed = {name for name, probe in peers if probe.outcome == "stalled"}
+    stalled = probed.union(view.overdue) - {view.server}
+    # Two peers may well be paused, unless one is sending.
+    is_implausible = len(probed) >= USUAL_VOTERS or (len(stalled) > 1 and any(is_sending(facts, n) for n in stalled))
+    return _intercepted(view, stalled, "stalled") if is_implausible else view
 
 
 def _intercepted(view: HostView, peers: set[ServerName], outcome: FailedSession) -> HostView:
