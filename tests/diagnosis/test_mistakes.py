@@ -24,6 +24,8 @@ from tests.support.paths import TEST_DATA
         ("cloned-directory.stopped", "copied from the other host", "is not running"),
         # node2 has restarted with a new server.crt, which its peers do not trust. Without --probe.
         ("new-server-certificate", "trust store", "its disk"),
+        # core.https_address of node2 has moved to another port. Without --probe.
+        ("port-changed.passive", "listens on 10.77.0.2:9443, but not on its address", "its clock"),
         # Every host drops ICMPv6.
         ("no-icmpv6-anywhere", "check that its firewall admits ICMPv6", "MTU"),
         # The interface of host 3 has an MTU of 100, and its healthy peers' handshakes do not arrive.

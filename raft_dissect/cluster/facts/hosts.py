@@ -67,6 +67,8 @@ class Attempts(NamedTuple):
     """The peers whose SYN-ACKs, or whose responses to a probe, arrive at the server's host, which drops them."""
     is_resetting: bool = False
     """Whether its host was still refusing one of `failing` when it was inspected. A listener itself never does."""
+    has_refused: bool = False
+    """Whether the server's address has refused a peer, if only once, and has not accepted it since."""
     other_mac: str | None = None
     """The MAC address to which packets for the server's address are sent, if its host sends from a different one."""
     unresolved: tuple[ServerName, ...] = ()
@@ -295,9 +297,9 @@ class HostView(NamedTuple):
 
     @property
     def is_listening(self) -> bool:
-        """Whether the local server listens on its address. If it listens elsewhere, a probe rules out a proxy."""
+        """Whether the local server listens on its address. If it listens elsewhere, a refusal rules out a proxy."""
         process = self.facts.process
-        is_refused = self.own_probe == "refused"
+        is_refused = self.own_probe == "refused" or self.attempts.has_refused
         return process is not None and process.is_listening and not (process.other_listeners and is_refused)
 
     @property

@@ -34,7 +34,11 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     """Add what the captured connections show. The capture must be from this host alone."""
     observations, end_ns = inspected.observations, evidence.end.time_ns
     attempts = _attempts(view, facts.listed, observations, inspected.unreached, end_ns)
-    attempts = attempts._replace(is_turned_away=_is_turned_away(view, facts, observations, end_ns))
+    refusals = (lost for lost in facts.unreached if lost.kind == "refused" and not lost.ended)
+    attempts = attempts._replace(
+        is_turned_away=_is_turned_away(view, facts, observations, end_ns),
+        has_refused=any(lost.receiver == view.server != lost.sender for lost in refusals),
+    )
     view = with_filtering(view._replace(attempts=attempts), facts, evidence, observations)
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
     waits = {name: wait_ns for name, wait_ns in _client_waits(evidence, inspected) if name != view.server}
