@@ -127,6 +127,11 @@ def unusual_paths(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
             f"the gateway of {server(view.server)}, {view.facts.silent_gateway}, answers no ARP or NDP request",
             "check `ip route`, and that router",
         )
+    if failing and view.attempts.other_source is not None:
+        yield Step(
+            f"{server(view.server)} connects from {view.attempts.other_source}, not from its own address",
+            "check that the peers can reach and admit that address, and its routes and source NAT rules",
+        )
     yield from peer_routes(facts, view)
     yield from rejections_on_path([fault for fault in exclusions(facts) if fault.sender == view.server])
     yield from _router_errors(facts, view.server)

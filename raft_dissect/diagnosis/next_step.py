@@ -310,6 +310,9 @@ def _remedy(facts: ClusterFacts, finding: Finding) -> Step | None:
     if not proofs:
         fault = f"cannot be reached from {servers(finding.servers[1:])}"
         return Step(fault, "check the firewalls and the network between them")
+    if is_sending(facts, name) and name not in facts.still_missing and all(fault.is_by_receiver for fault in proofs):
+        senders = servers(sorted({fault.sender for fault in proofs}, key=str))  # it may have banned only these
+        return Step(f"rejects the connections from {senders}", "check its firewall for a ban or a closed port")
     return KINDS[finding.kind].remedy
 
 

@@ -26,6 +26,10 @@ from tests.support.paths import TEST_DATA
         ("new-server-certificate", "trust store", "its disk"),
         # core.https_address of node2 has moved to another port. Without --probe.
         ("port-changed.passive", "listens on 10.77.0.2:9443, but not on its address", "its clock"),
+        # A route of host 3 has the address of a container bridge as its source, which the peers cannot reach.
+        ("wrong-source", "server 10.77.0.3 connects from 172.17.0.1", "healthy"),
+        # The other hosts have banned node3, as fail2ban does. At node2.
+        ("member-banned", "server node2 rejects the connections from server node3", "open its port"),
         # Every host drops ICMPv6.
         ("no-icmpv6-anywhere", "check that its firewall admits ICMPv6", "MTU"),
         # The interface of host 3 has an MTU of 100, and its healthy peers' handshakes do not arrive.

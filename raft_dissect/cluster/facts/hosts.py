@@ -69,6 +69,8 @@ class Attempts(NamedTuple):
     """Whether its host was still refusing one of `failing` when it was inspected. A listener itself never does."""
     has_refused: bool = False
     """Whether the server's address has refused a peer, if only once, and has not accepted it since."""
+    other_source: str | None = None
+    """An address other than the server's own from which its host connects to the peers, none of which accepts."""
     other_mac: str | None = None
     """The MAC address to which packets for the server's address are sent, if its host sends from a different one."""
     unresolved: tuple[ServerName, ...] = ()

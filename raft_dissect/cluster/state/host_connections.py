@@ -192,6 +192,7 @@ def _attempts(
         untrusted_peers=tuple(dict.fromkeys(name for host, name in peers.items() if host in either_way - here)),
         is_resetting=any(lost.sender in routed - unresolved and split(lost.address)[0] in here for lost in resets),
         ignored=() if other_mac else tuple(dict.fromkeys(ignored)),
+        other_source=_other_source(here, peers, port, observations),
         other_mac=other_mac,
     )
 
@@ -207,6 +208,18 @@ def _unheard(port: str, observations: Observations) -> dict[tuple[str, str], int
         if split(address)[1] == port and (count := sum(connection.is_half_open for connection in route.open))
         if not any(held.sent.last_ns for held in route.open if held.accepted and not held.is_synthesized)
     }
+
+
+def _other_source(here: Collection[str], peers: Collection[str], port: str, observations: Observations) -> str | None:
+    outbound = [
+        (client, route)
+        for client, address, route in observations.all_routes()
+        if client not in peers and split(address)[0] in peers and split(address)[1] == port
+        if route.first_opened_ns and any(observations.is_same_host(client, host) for host in here)
+    ]
+    if any(client in here or route.timelines("accepted") or route.timelines("refused") for client, route in outbound):
+        return None
+    return min((client for client, _ in outbound), default=None)
 
 
 def _other_mac(here: Collection[str], observations: Observations) -> str | None:
