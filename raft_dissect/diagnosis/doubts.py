@@ -294,7 +294,8 @@ def misdirected(facts: ClusterFacts, view: HostView) -> Step | None:
     former |= {found.leader for found in facts.unseen_leaders if found.term < term}
     # A leader that sends from an unlisted address may listen at any other.
     listed = {name for name, _ in facts.listed}
-    followers = (listed if former and former <= listed else {view.server}) - former
+    others = listed - {found.leader for found in facts.unseen_leaders if found.term > term}
+    followers = {view.server, *(others if former and former <= listed else ())} - former
     for flow in (flow for flow in facts.traffic if flow.sender != flow.receiver in followers):
         is_lasting = (facts.last_seen(flow.sender) or flow.first).time_ns - flow.first.time_ns >= facts.timing.hung_ns
         is_responding = is_lasting and [*flow.messages] == ["AppendEntriesResult"]

@@ -19,9 +19,12 @@ CLOSED, HTTP = b"", b"HTTP/1.1 400 Bad Request\r\n\r\n"
 
 
 def findings(tmp_path, responses, client="10.0.0.2"):
-    """A healthy cluster for 20 s. Every other second, a client sends a ClientHello to server 3, which then closes."""
+    """A healthy cluster for 20 s. Every other second, a client sends a ClientHello to server 3, which then closes.
+
+    None skips an attempt.
+    """
     timed = []
-    for number, response in enumerate(responses):
+    for number, response in (found for found in enumerate(responses) if found[1] is not None):
         dial = Connection(Address(client, 50000 + number), Address("10.0.0.3", 9001))
         frames = (*dial.opening(), dial.data(0, CLIENT_HELLO), dial.reply(0, response, FIN | ACK, len(CLIENT_HELLO)))
         timed += [(1050 + 2000 * number, numbered(frame, 10 + index)) for index, frame in enumerate(frames)]
@@ -43,7 +46,9 @@ def test_an_address_that_serves_no_handshake_is_named(tmp_path, responses, expec
     assert text.startswith(expected)
 
 
-@pytest.mark.parametrize("responses", [[CLOSED] * 2, [CLOSED, CLOSED, SERVER_HELLO] * 3, [SERVER_HELLO] * 4])
+@pytest.mark.parametrize(
+    "responses", [[CLOSED] * 2, [CLOSED, None, None, CLOSED], [CLOSED, CLOSED, SERVER_HELLO] * 3, [SERVER_HELLO] * 4]
+)
 def test_closes_that_do_not_last_are_no_fault(tmp_path, responses):
     assert findings(tmp_path, responses) == []
 

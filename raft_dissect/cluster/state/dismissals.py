@@ -49,7 +49,8 @@ def _between(client: ServerName, server: ServerName, evidence: Evidence) -> Iter
         ended = otherwise.first_from(first.time_ns + 1)
         until_ns = (ended or evidence.end).time_ns
         last = failed.last_until(until_ns) or first
-        if last.time_ns - first.time_ns >= BLOCKED_NS:
+        # Each exit of a server can end one connection in this way.
+        if last.time_ns - first.time_ns >= BLOCKED_NS and failed.within(first.time_ns + 1, last.time_ns - 1):
             is_given_up = until_ns - last.time_ns > ROLES_NS + TOGETHER_NS
             is_foreign = foreign.within(first.time_ns, until_ns) is not None
             yield Dismissal(client, server, first, last, last if is_given_up else ended, is_foreign)
