@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeVar
 
 from raft_dissect.cluster.state.health import are_back
-from raft_dissect.cluster.state.observer import is_blind
+from raft_dissect.cluster.state.observable import is_blind
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.diagnosis import confirmation, diagnose_cluster
 from raft_dissect.diagnosis.causes import flattened

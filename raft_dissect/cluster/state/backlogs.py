@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import Backlog
 from raft_dissect.cluster.replication.recoveries import LONG_BEHIND_NS
-from raft_dissect.cluster.state.observer import is_blind
+from raft_dissect.cluster.state.observable import is_blind
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Place
 

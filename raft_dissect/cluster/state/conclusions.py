@@ -15,7 +15,7 @@ from raft_dissect.cluster.state.host_views import host_views, without_refuted_re
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.links import link_faults, outages, responses_are_stuck, without_listen_overflows
 from raft_dissect.cluster.state.newcomers import newcomers
-from raft_dissect.cluster.state.observer import capture_point, is_one_way, observable_attempts
+from raft_dissect.cluster.state.observable import capture_point, is_one_way, observable_attempts
 from raft_dissect.cluster.state.rosters import with_inspected_roster, with_rosters
 from raft_dissect.cluster.state.strangers import without_strangers
 from raft_dissect.cluster.state.writes import with_client_writes

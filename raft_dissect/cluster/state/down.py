@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.causes import Episode, attempts
-from raft_dissect.cluster.state.observer import may_be_local
+from raft_dissect.cluster.state.observable import may_be_local
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.sessions import between_refusals, with_unseen_exits
 from raft_dissect.cluster.timing import SLOWEST, timing

@@ -10,7 +10,7 @@ from itertools import product
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.exclusion import without_excluded_probes
-from raft_dissect.cluster.state.observer import would_show
+from raft_dissect.cluster.state.observable import would_show
 from raft_dissect.cluster.thresholds import BLOCKED_NS, IN_FLIGHT_NS, MIN_REFUSALS, RECENT_NS
 from raft_dissect.util.addresses import canonical, is_loopback, port_number, split
 from raft_dissect.util.units import SECOND_NS

@@ -12,7 +12,7 @@ from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.hosts import has_no_quorum, is_unreachable, sole_leader
 from raft_dissect.cluster.state.losses import is_lossy
-from raft_dissect.cluster.state.observer import observable
+from raft_dissect.cluster.state.observable import observable
 from raft_dissect.cluster.state.quorum import possible_successors, quorum, shortages
 from raft_dissect.cluster.state.visibility import is_refused_for_leader
 from raft_dissect.values import Place

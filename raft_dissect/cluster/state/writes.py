@@ -10,7 +10,7 @@ from raft_dissect.cluster.facts import SlowStores, WriteDoubt
 from raft_dissect.cluster.replication.facts import lags_without_requests
 from raft_dissect.cluster.state.backlogs import unproven_lag_seconds
 from raft_dissect.cluster.state.hosts import is_sending
-from raft_dissect.cluster.state.observer import is_blind
+from raft_dissect.cluster.state.observable import is_blind
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.observed.client_activity import EXECUTING, LONG_NS
 from raft_dissect.observed.slow_writes import SLOW_NS
