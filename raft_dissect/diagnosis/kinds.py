@@ -174,7 +174,7 @@ KINDS: dict[str, Kind] = {
         effects=("handshakes_aborted", "handshakes_closed", *_UNREACHABLE_EFFECTS),
     ),
     "probe_failed": _direct(
-        "a member fails probes or new clients' requests", "logs", "network", subject="absence"
+        "a member fails probes, handshakes or clients' requests", "logs", "network", subject="absence"
     )._replace(effects=("handshakes_closed",), grouped_by=("detail", "action")),
     "certificate_invalid": _direct(
         "a probed member's certificate is expired or not yet valid", "certificates", subject="certificate"

@@ -58,6 +58,7 @@ def peer_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     yield from _uncaptured_denials(view)
     yield from _black_holes(facts, view)
     yield from _unanswered_clients(facts, view)
+    yield from _stalled_handshakes(facts, view)
     yield from _past_refusals(facts, view)
     yield from _silent_standbys(facts, view)
     yield from certificate_faults(facts, view)
@@ -191,6 +192,18 @@ def _unanswered_clients(facts: ClusterFacts, view: HostView) -> Iterator[Finding
         summary = f"{server(name)} completes TLS handshakes, but does not respond to dqlite clients"
         text = Description(summary, "a disk or a statement may block its event loop", quorum_impact(facts, name))
         yield _warning("probe_failed", [name], text, Advice("run `sudo raft-dissect health` there"))
+
+
+def _stalled_handshakes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
+    """Yield the peers that may have hung before the capture. A lost response looks the same, so none is missing."""
+    judged = {*facts.still_missing, *view.attempts.intercepted, *view.unreachable, *dict(view.probes)}
+    for name in () if is_unreachable(facts, view) else view.long_stalled:
+        if name not in judged and not is_sending(facts, name):
+            wait = duration(dict(view.awaited)[name] / SECOND_NS)
+            summary = f"{server(name)} has not answered a TLS handshake for {wait}"
+            text = Description(summary, "its host acknowledged the request, so its process is probably hung")
+            advice = Advice("run `sudo raft-dissect health` there, and if it finds no fault, check the path's MTU")
+            yield _warning("probe_failed", [name], text, advice)
 
 
 def _past_refusals(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:

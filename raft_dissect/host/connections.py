@@ -5,6 +5,7 @@ Source: sock_diag(7), linux/inet_diag.h and linux/tcp.h. Nothing is sent to the 
 
 from __future__ import annotations
 
+import math
 import socket
 import struct
 import sys
@@ -41,6 +42,11 @@ _SENDING = struct.Struct("=BxBxB19xI8xI60xI40xI")
 _WINDOW = slice(228, 232)
 """`tcpi_snd_wnd` of Linux 5.4: the peer's receive window."""
 _MIN_FAILURES = 2
+_EXCHANGE = struct.Struct("=44xI4xI64xQ24xII")
+"""`struct tcp_info`: the fields of `_Exchange`."""
+_MIN_HELLO_BYTES = 200
+"""A ClientHello is longer. Without TLS, the first write is a protocol version or Raft's short handshake."""
+_MIN_SEGMENT_BYTES = 1200
 
 
 class _Sending(NamedTuple):
@@ -54,6 +60,22 @@ class _Sending(NamedTuple):
     retransmissions: int
     """All attempts, including the failed ones."""
     unsent_bytes: int
+
+
+class _Exchange(NamedTuple):
+    sent_ms: int
+    """The time since data was last sent."""
+    received_ms: int
+    acknowledged_bytes: int
+    segments_in: int
+    """The data segments, including those that arrived out of order."""
+    segments_out: int
+
+    @property
+    def awaits_server_hello(self) -> bool:
+        """Whether the peer's host has acknowledged one write of a ClientHello's size, and has sent no data."""
+        is_one_write = self.segments_out <= 1 + self.acknowledged_bytes // _MIN_SEGMENT_BYTES
+        return is_one_write and self.acknowledged_bytes >= _MIN_HELLO_BYTES and not self.segments_in
 
 
 class _TcpInfo(NamedTuple):
@@ -85,6 +107,26 @@ def peer_history(address: str, connections: Sequence[Ends]) -> PeerHistory | Non
             stalls=worst.stalls,
             stalled_ms=worst.stalled_ms,
         )
+    return None
+
+
+def handshake_wait_ms(connections: Sequence[Ends]) -> int:
+    """Return how long some connections to one listener have awaited a TLS handshake; 0 if none does.
+
+    A handshake counts only if none of them has received data since. Call this in their network namespace.
+    """
+    with suppress(OSError), closing(NetlinkSocket(_SOCK_DIAG)) as kernel:
+        found = [exchange for ends in connections if (exchange := _exchange(kernel, ends))]
+        silent_ms = min((exchange.received_ms for exchange in found if exchange.segments_in), default=math.inf)
+        waits = (exchange.sent_ms for exchange in found if exchange.awaits_server_hello)
+        return max((wait_ms for wait_ms in waits if wait_ms < silent_ms), default=0)
+    return 0
+
+
+def _exchange(kernel: NetlinkSocket, ends: Ends) -> _Exchange | None:
+    with suppress(OSError, struct.error, ValueError):
+        data = _query(kernel, ends)
+        return _Exchange(*_EXCHANGE.unpack_from(data)) if data[:1] == bytes([_ESTABLISHED]) else None
     return None
 
 

@@ -19,7 +19,7 @@ from raft_dissect.disk.segments import NAME as SEGMENT_NAME
 from raft_dissect.disk.small_files import CLUSTER, INFO, JOIN, METADATA_FILES, MemberFile
 from raft_dissect.disk.sources import read_directories, read_small_files, stored_configuration
 from raft_dissect.disk.startup import likely_library, newest_metadata, start
-from raft_dissect.host.connections import peer_history
+from raft_dissect.host.connections import handshake_wait_ms, peer_history
 from raft_dissect.host.file_system import with_file_system
 from raft_dissect.host.load import recent_snapshot_bytes, snapshot_times
 from raft_dissect.host.log_files import log_fault
@@ -40,7 +40,7 @@ from raft_dissect.host.stopped import is_port_taken
 from raft_dissect.util.addresses import canonical, is_loopback, is_place, port_number, split
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint, Member
-from raft_dissect.values.host import RECENT_SECONDS, HostFacts, ServerProcess
+from raft_dissect.values.host import RECENT_SECONDS, STALLED_MS, HostFacts, ServerProcess, StalledHandshake
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -235,6 +235,7 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
         other_listeners=() if is_covered else tuple(str(Endpoint(*listener)) for listener in listeners),
         peers=tuple(member.address for member in facts.members if remote & {*map(canonical, ip_addresses(member))}),
         histories=_histories(facts.members, [ends for ends in connections if ends.remote[0] in remote]),
+        stalled_handshakes=tuple(_stalled_handshakes(facts.members, connections)),
         callers=tuple(callers) if len(callers) <= _MAX_CALLERS else (),
         is_contacted=shares_host
         or any(ends.local[1] in ports and ends.remote[0] != ends.local[0] for ends in connections),
@@ -248,6 +249,14 @@ def _histories(members: Sequence[Member], connections: Sequence[Ends]) -> tuple[
         hosts = {*map(canonical, ip_addresses(member))}
         found.append(peer_history(member.address, [ends for ends in connections if ends.remote[0] in hosts]))
     return tuple(filter(None, found))
+
+
+def _stalled_handshakes(members: Sequence[Member], connections: Sequence[Ends]) -> Iterator[StalledHandshake]:
+    for member in members:
+        listeners = {(canonical(host), port_number(member.address)) for host in ip_addresses(member)}
+        dialled = [ends for ends in connections if ends.remote in listeners]
+        if dialled and (wait_ms := handshake_wait_ms(dialled)) >= STALLED_MS:
+            yield StalledHandshake(member.address, wait_ms)
 
 
 def _own(facts: HostFacts, server: LocalServer | None, is_local: Callable[[str], bool]) -> Member | None:

@@ -215,7 +215,8 @@ def probed_quorum(facts: ClusterFacts, view: HostView, members: Quorum) -> Step 
         return Step(f"{servers([*voters])} is the only known voter, so writes probably wait for it", "")
     if not view.is_stopped:
         failed = {name for name, probe in view.probes if probe.outcome in ("refused", "stalled")}
-        failed |= {absence.server for absence in facts.absences if absence.kind == "hung" and absence.is_current}
+        failed |= {found.server for found in facts.absences if found.kind in ("hung", "down") and found.is_current}
+        failed |= {*view.long_stalled} - {*view.attempts.intercepted}
         is_lost = voters and len(voters - failed) < majority(len(voters))
         return _too_few(facts, members) if is_lost else None
     is_alone = all(name == view.server for name, _ in view.probes)

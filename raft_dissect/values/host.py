@@ -143,6 +143,14 @@ class PeerHistory(NamedTuple):
     """The total duration of those recoveries, each from its first timeout until all data was acknowledged."""
 
 
+class StalledHandshake(NamedTuple):
+    """A TLS handshake whose ClientHello a member's host has acknowledged. go-dqlite waits for the response forever."""
+
+    address: str
+    wait_ms: int
+    """The time since the ClientHello, in which no connection to that address has received data."""
+
+
 class KernelCounters(NamedTuple):
     """The kernel's totals for the interface that has a server's address, and for its network namespace."""
 
@@ -205,6 +213,8 @@ class ServerProcess(NamedTuple):
     """Whether some of `unaccepted` wait at an abstract socket, which dqlite's own event loop serves."""
     unsent: tuple[str, ...] = ()
     """The remote ends of its connections whose packets the kernel has repeatedly failed to hand to an interface."""
+    stalled_handshakes: tuple[StalledHandshake, ...] = ()
+    """The oldest one for each member, if it has waited for a second."""
 
     @property
     def is_out_of_files(self) -> bool:

@@ -6,11 +6,12 @@ import socket
 import subprocess
 import sys
 import time
+from contextlib import contextmanager
 
 import pytest
 
 from raft_dissect.capture.processes.finding import Ends
-from raft_dissect.host.connections import _TcpInfo, peer_history
+from raft_dissect.host.connections import _TcpInfo, handshake_wait_ms, peer_history
 from tests.support.drive.command import environment
 from tests.support.rig.network import Network
 from tests.support.rig.waiting import wait_for
@@ -104,6 +105,49 @@ def _are_all_duplicates(network):
     shown = subprocess.check_output([*network.command(1), "ss", "-Htni"], text=True)
     counts = re.search(r"retrans:0/(\d+) .*dsack_dups:(\d+)", shown)
     return counts is not None and counts[1] == counts[2]
+
+
+@pytest.mark.parametrize(
+    ("writes", "response", "is_stalled"),
+    [
+        ([300], b"", True),
+        ([300], b"x", False),
+        ([8], b"", False),  # dqlite's protocol version
+        ([8, 300], b"", False),  # Raft without TLS, which gets no response on the same connection
+    ],
+)
+def test_only_an_unanswered_write_of_the_size_of_a_client_hello_is_a_stalled_handshake(writes, response, is_stalled):
+    with _connection() as (client, peer):
+        for size in writes:
+            client.send(bytes(size))
+            peer.recv(size)
+        peer.send(response)
+        time.sleep(0.3)  # longer than a delayed ACK takes
+        assert bool(handshake_wait_ms([_ends(client)])) == is_stalled
+
+
+def test_a_response_on_another_connection_refutes_an_older_stalled_handshake():
+    with _connection() as (served, peer), _connection() as (stalled, _):
+        peer.send(b"x")
+        time.sleep(0.05)
+        stalled.send(bytes(300))
+        time.sleep(0.3)
+        assert handshake_wait_ms([_ends(served), _ends(stalled)]) >= 280  # the kernel counts in jiffies
+        peer.send(b"x")
+        served.recv(2, socket.MSG_WAITALL)
+        assert handshake_wait_ms([_ends(served), _ends(stalled)]) == 0
+
+
+@contextmanager
+def _connection():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        client = socket.create_connection(listener.getsockname())
+        with client, listener.accept()[0] as peer:
+            yield client, peer
+
+
+def _ends(connection):
+    return Ends(connection.getsockname(), connection.getpeername())
 
 
 def test_a_listening_socket_does_not_stand_in_for_a_closed_connection():

@@ -145,6 +145,8 @@ class HostView(NamedTuple):
     """The peers that complete TLS handshakes, but leave the first request of each new dqlite client unanswered."""
     awaited: tuple[tuple[ServerName, int], ...] = ()
     """The members whose response to a handshake is overdue, and the nanoseconds since that handshake."""
+    long_stalled: tuple[ServerName, ...] = ()
+    """Those of `awaited` whose handshake began before the capture."""
     earlier: tuple[HostFacts, ...] = ()
     """The other inspections of the last few seconds, oldest first."""
     statement_waits: tuple[float, ...] = ()

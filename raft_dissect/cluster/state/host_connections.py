@@ -8,7 +8,7 @@ from raft_dissect.cluster.facts.hosts import Attempts, HostView
 from raft_dissect.cluster.state.handshakes import exchange_raft
 from raft_dissect.cluster.state.host_filtering import with_filtering
 from raft_dissect.cluster.state.writes import is_recent, least_round_trip
-from raft_dissect.cluster.thresholds import MIN_REFUSALS, RECENT_NS
+from raft_dissect.cluster.thresholds import HANDSHAKE_NS, MIN_REFUSALS, RECENT_NS
 from raft_dissect.observed.client_activity import LONG_NS
 from raft_dissect.observed.saturation import MIN_TRANSFER_BYTES
 from raft_dissect.observed.slow_writes import SLOW_NS
@@ -42,12 +42,14 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
     view = with_filtering(view._replace(attempts=attempts), facts, evidence, observations)
     stuck = () if view.facts.process is None else view.facts.process.unacknowledging
     waits = {name: wait_ns for name, wait_ns in _client_waits(evidence, inspected) if name != view.server}
+    long_stalled = dict(_stalled_before_capture(view, facts, evidence))
     return view._replace(
         transfer_from=_snapshot_from(view, facts, evidence) or _transfer_from(view, facts.listed, observations, end_ns),
         unanswering=tuple(name for name, wait_ns in waits.items() if wait_ns >= _SHORT_NS),
         slow_to_answer=tuple(name for name, wait_ns in waits.items() if wait_ns < _SHORT_NS),
         unconnected=tuple((name, _dial_outcome(name, evidence)) for name in _unconnected(view, facts, evidence)),
-        awaited=tuple(_awaited(facts, evidence)),
+        awaited=tuple((dict(_awaited(facts, evidence)) | long_stalled).items()),
+        long_stalled=tuple(long_stalled),
         is_looped=view.server is not None and exchange_raft(view.server, view.server, evidence),
         statement_waits=_statement_waits(view, facts, evidence),
         seemingly_failing_ns=tuple(
@@ -124,6 +126,20 @@ def _awaited(facts: ClusterFacts, evidence: Evidence) -> Iterator[tuple[ServerNa
         greeted = evidence.at_port(name, "greeted").last_until(end_ns)
         if asked := evidence.at_port(name, "stalled").within(greeted.time_ns + 1 if greeted else 0, end_ns - LONG_NS):
             yield name, end_ns - asked.time_ns
+
+
+def _stalled_before_capture(
+    view: HostView, facts: ClusterFacts, evidence: Evidence
+) -> Iterator[tuple[ServerName, int]]:
+    """Like `_awaited`, for the peers' handshakes that only the kernel knows of. No packet repeats them."""
+    stalled = view.facts.process.stalled_handshakes if view.facts.process else ()
+    waits = {found.address: found.wait_ms * SECOND_NS // 1000 for found in stalled}
+    least_ns = max(view.place.time_ns - view.first.time_ns, HANDSHAKE_NS)
+    for name, member in facts.listed:
+        wait_ns = waits.get(member.address, 0)
+        is_refuted = view.responds(name) or evidence.at_port(name, "greeted").first_from(0)
+        if name != view.server and wait_ns > least_ns and not is_refuted:
+            yield name, wait_ns
 
 
 def _peers(view: HostView, listed: Sequence[ListedServer]) -> dict[str, ServerName]:

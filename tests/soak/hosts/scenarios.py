@@ -105,6 +105,15 @@ def slow_disks(lab: Lab) -> None:
     lab.expect_later(Truth([DEGRADED], lab.members, "disk"))
 
 
+def hung_long_ago(lab: Lab) -> None:
+    """The last voter dials the hung one only once, long before the check, which sends no probe."""
+    leader, sound, hung = lab.members
+    lab.inflict("kill", leader)
+    lab.inflict("hang", hung)
+    clock.sleep(30)
+    lab.judge(Truth([NO_LEADER], [leader, hung], elsewhere=any_of([hung])), lab.check("--quiet", [sound]))
+
+
 def mute_voter(lab: Lab) -> None:
     """A follower stops responding after a failed write, which goes unnoticed until the leader fails too."""
     leader, mute, sound = lab.members
@@ -280,6 +289,7 @@ SCENARIOS = {
     "name-gone": Scenario(name_gone, surroundings=Surroundings(addressing="names-ipv4")),
     "new-address": Scenario(new_address, surroundings=Surroundings(addressing="names-ipv6")),
     "changed-address": Scenario(changed_address),
+    "hung-long-ago": Scenario(hung_long_ago),
     "mute-voter": Scenario(mute_voter, loaded=True),
     "slow-disks": Scenario(slow_disks, loaded=True),
     "ssh": Scenario(ssh_recipe, products=_GO),

@@ -1,0 +1,56 @@
+"""A peer hung before the check began. go-dqlite never repeats its handshake, so only the kernel knows of it."""
+
+import pytest
+
+from raft_dissect.values.host import StalledHandshake
+from tests.support.build.hosts import FOLLOWING, RUNNING, host, write_inspected
+from tests.support.build.scripts import address
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+
+def at_follower(tmp_path, peers, seconds=60, probes=None):
+    """Server 2 follows server 1 for ten seconds, and awaits the handshakes of some peers."""
+    stalled = tuple(StalledHandshake(address(peer), 1000 * seconds) for peer in peers)
+    facts = host(2, probes=probes, process=RUNNING._replace(stalled_handshakes=stalled))
+    return run("health", write_inspected(tmp_path, facts, FOLLOWING)).out
+
+
+def test_the_last_voter_names_the_one_that_is_hung():
+    """Of three go-dqlite voters, the leader was killed and member 2 was stopped by SIGSTOP, 70 s before the check."""
+    line = run("health", str(TEST_DATA / "services/hung-before-check.pcapng.xz")).out
+    assert "server 10.77.0.2 has not answered a TLS handshake" in line
+    assert "server 10.77.0.3 refuses connections" in line
+    assert "quorum is probably lost" in line
+
+
+def test_the_leader_names_a_hung_member_that_it_has_demoted(tmp_path):
+    """Of five go-dqlite members, stand-by 3 was stopped by SIGSTOP 70 s before the check."""
+    capture, shared = str(TEST_DATA / "services/hung-before-check.spare.pcapng.xz"), tmp_path / "shared.pcapng"
+    line = run("health", capture).out
+    assert line.startswith("healthy")
+    assert "server 10.77.0.3 has not answered a TLS handshake" in line
+    run("anonymize", capture, str(shared))
+    assert "has not answered a TLS handshake" in run("health", str(shared)).out
+    assert b"10.77.0." not in shared.read_bytes()
+
+
+def test_a_follower_names_the_other_one_without_counting_it_as_missing(tmp_path):
+    line = at_follower(tmp_path, [3])
+    assert "server node3 has not answered a TLS handshake" in line
+    assert "at least 2/3 voters up" in line
+
+
+@pytest.mark.parametrize(
+    "reason",
+    [{"peers": [3], "probes": {}}, {"peers": [1]}, {"peers": [3], "seconds": 3}],
+    ids=["it responds to a probe", "it sends heartbeats", "the handshake is recent"],
+)
+def test_a_stalled_handshake_does_not_implicate_a_peer_that_may_work(tmp_path, reason):
+    assert "has not answered" not in at_follower(tmp_path, **reason)
+
+
+def test_stalled_handshakes_with_a_working_leader_and_another_peer_implicate_the_own_path(tmp_path):
+    line = at_follower(tmp_path, [1, 3])
+    assert "check for a proxy or a NAT rule on server node2" in line
+    assert "has not answered" not in line
