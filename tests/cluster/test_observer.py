@@ -121,7 +121,7 @@ def test_a_sender_whose_id_is_known_is_not_called_unattributed():
 def test_a_silent_voter_is_not_counted_as_down():
     """Of two voters, the leader hands over and stops. The other one runs, but has nobody to send to."""
     report = run("report", str(next((TEST_DATA / "drills").glob("10640-*/at2.process.*")))).out
-    assert "0/2 voters up; 1 voter not visible in the capture" in " ".join(report.split())
+    assert "At most 1/2 voters up; quorum needs 2" in " ".join(report.split())
 
 
 def test_a_server_sees_that_its_virtual_address_has_failed_over():

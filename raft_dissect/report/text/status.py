@@ -71,7 +71,8 @@ def members_up(members: Quorum, *, leads: bool) -> str:
     kind = "voter" if members.is_known else "server"
     # A server that is cut off may be running, so without a leader "up" would be misleading.
     is_partitioned = not leads and any(absence.kind == "cut_off" for absence in members.missing)
-    up = f"{members.up}/{len(members.voters)} {kind}s {'reachable' if is_partitioned else 'up'}"
+    total = f"{len(members.voters)} {kind}s {'reachable' if is_partitioned else 'up'}"
+    up = f"{members.up}/{total}"
     if members.behind:
         up += f", {len(members.behind)} lagging"
     if not members.shows_all:
@@ -79,11 +80,11 @@ def members_up(members: Quorum, *, leads: bool) -> str:
         return f"{up}; there may be more outside the capture"
     if leads and len(members.unseen) == len(members.voters):  # the leader sends from an unlisted address
         return f"no {kind} is identified in the capture"
-    if members.unseen:
+    if members.unseen and (leads or not members.lacking):
         least = "at least " if members.up or leads else ""
-        up = f"{least}{up}; {counted(len(members.unseen), kind)} not visible in the capture"
-        if leads or not members.lacking:
-            return up
+        return f"{least}{up}; {counted(len(members.unseen), kind)} not visible in the capture"
+    if members.unseen:  # only the upper bound shows that quorum is lost
+        up = f"at most {members.up + len(members.unseen)}/{total}"
     if not members.all_vote:
         return f"{up}; voters unknown"
     if not leads or members.lacking:
