@@ -142,7 +142,8 @@ def _with_suspects(facts: ClusterFacts, found: Condition) -> Condition:
         routes = (step.text for view in facts.hosts for step in peer_routes(facts, view))
         return found._replace(remarks=(*routes, *found.remarks))
     is_troubled = found.state == "degraded" or found.leader is None or found.has_doubts or facts.still_missing
-    if not (is_troubled or any(view.is_starved for view in facts.hosts)):
+    unheard = found.members.unseen if found.members else ()
+    if not (is_troubled or any(view.is_starved or view.server in unheard for view in facts.hosts)):
         return found
     paths = [step.text for view in facts.hosts for step in unusual_paths(facts, view)]
     paths = [text for text in paths if text not in found.remarks and text not in (found.next_step or "")]

@@ -28,6 +28,8 @@ from tests.support.paths import TEST_DATA
         ("port-changed.passive", "listens on 10.77.0.2:9443, but not on its address", "its clock"),
         # A route of host 3 has the address of a container bridge as its source, which the peers cannot reach.
         ("wrong-source", "server 10.77.0.3 connects from 172.17.0.1", "healthy"),
+        # Source NAT does the same on host 2. Without --probe.
+        ("wrong-source.passive", "server 10.77.0.2 connects from 172.17.0.1", "no fault"),
         # The other hosts have banned node3, as fail2ban does. At node2.
         ("member-banned", "server node2 rejects the connections from server node3", "open its port"),
         # Every host drops ICMPv6.
