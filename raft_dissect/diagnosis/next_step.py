@@ -271,7 +271,8 @@ def _towards_a_leader(members: Quorum, lasting: Sequence[Finding]) -> Iterator[S
     if members.lacking or len(members.missing) > 1:
         yield _restore(members)
     elif lasting:
-        yield Step(KINDS[lasting[0].kind].headline, lasting[0].action)
+        kind = KINDS[lasting[0].kind]
+        yield Step(kind.headline or ("" if kind.of_cluster else lasting[0].summary), lasting[0].action)
         if members.missing and {absence.server for absence in members.missing} != {*lasting[0].servers}:
             yield _restore(members)
 

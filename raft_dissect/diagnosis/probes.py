@@ -231,7 +231,7 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
         summary = f"{_origin(view)} gets no response from {servers(failed)}, and another host may have its address"
         advice = Advice(f"find the MAC addresses {listed(rival.macs)} with `ip link`")
         return _warning("probe_failed", [view.server], Description(summary), advice)
-    is_silent = len(unreached) == len(peers)
+    is_silent = len(unreached) == len(peers) and not _sees_moved_peer(facts, view.server)
     if found.state == "no_leader" and found.members.lacking and not is_silent:
         return None  # its link works, and the absences name the voters
     if found.leader is None and len({*voters} - {*failed} | _respondents(facts, view)) < majority(len(voters)):
@@ -251,6 +251,12 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
     summary = f"{_origin(view)} cannot connect to any other member"
     text = Description(summary, f"the probes of {servers(unreached)} failed")
     return _warning("probe_failed", [view.server], text, Advice("check its own link and firewall, and then the others"))
+
+
+def _sees_moved_peer(facts: ClusterFacts, own: ServerName) -> bool:
+    """Whether a peer sends from a new address. No probe tests it there, but it shows that this host's link works."""
+    moves = (move for move in facts.rebindings if move.is_proven and not move.is_over and own not in move.servers)
+    return any(move.successor is not None and facts.last_seen(move.successor) for move in moves)
 
 
 def _respondents(facts: ClusterFacts, view: HostView) -> set[ServerName]:

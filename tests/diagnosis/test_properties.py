@@ -115,6 +115,7 @@ _ALWAYS = {
 _EXCEPTIONS = {
     "drops": {
         "without its SYN, a probe counts as evidence of the same fault": ("services/drops-long-packets.pcapng",),
+        "without its messages, a peer that has moved is only unreachable": ("services/moved-and-partitioned.pcapng",),
     },
     "IPv6": {
         "only IPv4 tells these retransmissions from capture duplicates": ("services/blocking-switch.follower.pcapng",)

@@ -38,6 +38,27 @@ def test_a_member_that_is_down_does_not_hide_the_trouble_of_the_other_follower(n
     assert expected in line
 
 
+def test_one_stalled_segment_at_a_lossy_leader_does_not_implicate_its_sender():
+    """At LXD's node1, which loses packets at random. The link of node5 flaps, and node6 is a healthy spare."""
+    line = run("health", path("lossy-leader.one-stall")).out
+    assert "packet loss between servers node1 and" in line
+    assert "node6" not in line
+
+
+def test_a_peer_at_a_new_address_shows_that_the_own_link_works():
+    """At member 1, with probes. Member 2 has moved, and a partition has cut off member 3."""
+    line = run("health", path("moved-and-partitioned")).out
+    assert "server 10.77.0.3 cannot be reached" in line
+    assert "its own link" not in line
+
+
+def test_the_action_for_a_lost_leader_comes_with_its_fault():
+    """At member 1. Member 2 has moved, and the leader is in a restart loop."""
+    line = run("health", path("moved-and-restarting")).out
+    assert line.startswith("no leader")
+    assert "server 10.77.0.2 is now at 10.77.0.102" in line
+
+
 def test_no_client_is_blamed_for_the_lock_of_a_write_that_no_quorum_can_store():
     findings = analyze(path("down-and-unwritable")).findings
     assert [found.severity for found in findings if found.kind == "locked_database"] == ["note"]

@@ -241,7 +241,10 @@ def _has_unknown_source(outage: Outage, facts: ClusterFacts, evidence: Evidence)
     """Whether a seemingly silent host may send from another address, as others in its cluster do."""
     if outage.of_kind("unresolved") or evidence.raft_from(outage.receiver).first_from(0):
         return False
-    is_multihomed = any(evidence.directory.is_multihomed(server.name) for server in facts.servers)
+    moved = {found.server for found in facts.rebindings if found.is_proven}  # they have one address at a time
+    is_multihomed = any(
+        evidence.directory.is_multihomed(found.name) for found in facts.servers if found.name not in moved
+    )
     is_translated = any(evidence.is_stray(leadership.leader) for leadership in facts.leaders[-1:])
     return is_multihomed or is_translated or bool(evidence.directory.shared)
 

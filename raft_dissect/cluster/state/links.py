@@ -437,7 +437,8 @@ def _is_one_stall(outage: Outage, others: Iterable[Outage], evidence: Evidence) 
 
 def _has_other_losses(outage: Outage, others: Iterable[Outage], evidence: Evidence) -> bool:
     """Whether the receiver repeatedly lost single segments shortly before an outage, or during it."""
-    around = range(outage.first.time_ns - thresholds.VANISHED_NS, outage.last.time_ns - thresholds.TOGETHER_NS)
+    until = outage.last if outage.ended else evidence.end  # the retransmission that ends it is no other loss
+    around = range(outage.first.time_ns - thresholds.VANISHED_NS, until.time_ns - thresholds.TOGETHER_NS)
     long = (other for other in others if other.last.time_ns - other.first.time_ns >= thresholds.GONE_NS)
     if any(other is not outage and other.overlaps(around.start, around.stop) for other in long):
         return False  # an outage also causes retransmissions
