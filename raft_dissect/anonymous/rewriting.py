@@ -157,6 +157,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         listen_queue=facts.process.listen_queue,
         snapshots=facts.process.snapshots,
         histories=tuple(peer._replace(address=pseudonym(peer.address)) for peer in facts.process.histories),
+        idle_spares=tuple(map(pseudonym, facts.process.idle_spares)),
         stalled_handshakes=tuple(
             stalled._replace(address=pseudonym(stalled.address)) for stalled in facts.process.stalled_handshakes
         ),

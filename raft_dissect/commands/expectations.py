@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.writes import current_slow_stores
 from raft_dissect.cluster.thresholds import MIN_LOSSES, RETRY_NS, ROLES_NS, STABLE_NS
-from raft_dissect.commands.referral import awaits_promotions, leader_to_ask, unconnected_members
+from raft_dissect.commands.referral import awaits_promotions, is_unaccounted, leader_to_ask
 from raft_dissect.diagnosis.doubts import may_hide_fault
 from raft_dissect.diagnosis.histories import expects_stall
 
@@ -85,12 +85,13 @@ def awaits_election(report: Report, conditions: tuple[Condition, ...]) -> bool:
 
 
 def awaits_spare(report: Report, conditions: tuple[Condition, ...]) -> bool:
-    """Whether a member without a connection may yet connect to the leader, or fail the leader's periodic check."""
+    """Whether an unconnected or idle member may yet connect to the leader, or fail the leader's periodic check."""
     return any(
-        outcome != "refused" and view.place.time_ns - view.first.time_ns < ROLES_NS + RETRY_NS
+        view.place.time_ns - view.first.time_ns < ROLES_NS + RETRY_NS
         for found, facts in zip(conditions, report.all_clusters, strict=False)
         for view in facts.hosts
-        for outcome in unconnected_members(view, found).values()
+        for name, outcome in (*view.unconnected, *dict.fromkeys(view.idle_spares).items())
+        if outcome != "refused" and is_unaccounted(name, view, found)
     )
 
 

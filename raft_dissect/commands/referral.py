@@ -58,12 +58,10 @@ def awaits_promotions(condition: Condition) -> bool:
     return condition.members is not None and condition.members.awaits_promotions
 
 
-def unconnected_members(view: HostView, condition: Condition) -> dict[ServerName, DialOutcome]:
-    """Return the members without a finding that have no connection with the inspected leader of a healthy cluster."""
-    if condition.state != "healthy" or view.server != condition.leader:
-        return {}
-    named = {name for finding in condition.findings for name in finding.servers}
-    return {name: outcome for name, outcome in view.unconnected if name not in named}
+def is_unaccounted(name: ServerName, view: HostView, condition: Condition) -> bool:
+    """Whether the inspected server leads a healthy cluster, and has no finding about a member."""
+    is_named = any(name in finding.servers for finding in condition.findings)
+    return condition.state == "healthy" and view.server == condition.leader and not is_named
 
 
 def with_write_hint(report: Report, conditions: tuple[Condition, ...]) -> tuple[Condition, ...]:
@@ -166,7 +164,7 @@ def _about_unconnected(view: HostView, condition: Condition) -> Iterator[str]:
     """Describe the members without a connection. One refusal is too little for a finding, but the next is 30 s away."""
     from raft_dissect.diagnosis.words import servers  # imported lazily: start-up time
 
-    members = unconnected_members(view, condition)
+    members = {name: outcome for name, outcome in view.unconnected if is_unaccounted(name, view, condition)}
     for outcome, template in _UNCONNECTED.items():
         if names := [name for name in members if members[name] == outcome]:
             yield template.format(servers(names))

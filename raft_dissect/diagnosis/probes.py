@@ -201,7 +201,7 @@ def _stalled_handshakes(facts: ClusterFacts, view: HostView) -> Iterator[Finding
         if name not in judged and not is_sending(facts, name):
             wait = duration(dict(view.awaited)[name] / SECOND_NS)
             summary = f"{server(name)} has not answered a TLS handshake for {wait}"
-            text = Description(summary, "its host acknowledged the request, so its process is probably hung")
+            text = Description(summary, "its host acknowledged the request, as it does for a hung process")
             advice = Advice("run `sudo raft-dissect health` there, and if it finds no fault, check the path's MTU")
             yield _warning("probe_failed", [name], text, advice)
 

@@ -72,6 +72,11 @@ class _Exchange(NamedTuple):
     segments_out: int
 
     @property
+    def silent_ms(self) -> float:
+        """The time since data was last received. The kernel counts from the start of a connection that had none."""
+        return self.received_ms if self.segments_in else math.inf
+
+    @property
     def awaits_server_hello(self) -> bool:
         """Whether the peer's host has acknowledged one write of a ClientHello's size, and has sent no data."""
         is_one_write = self.segments_out <= 1 + self.acknowledged_bytes // _MIN_SEGMENT_BYTES
@@ -115,12 +120,25 @@ def handshake_wait_ms(connections: Sequence[Ends]) -> int:
 
     A handshake counts only if none of them has received data since. Call this in their network namespace.
     """
-    with suppress(OSError), closing(NetlinkSocket(_SOCK_DIAG)) as kernel:
-        found = [exchange for ends in connections if (exchange := _exchange(kernel, ends))]
-        silent_ms = min((exchange.received_ms for exchange in found if exchange.segments_in), default=math.inf)
-        waits = (exchange.sent_ms for exchange in found if exchange.awaits_server_hello)
-        return max((wait_ms for wait_ms in waits if wait_ms < silent_ms), default=0)
-    return 0
+    found = _exchanges(connections)
+    answered_ms = min((exchange.silent_ms for exchange in found), default=0)
+    waits = (exchange.sent_ms for exchange in found if exchange.awaits_server_hello)
+    return max((wait_ms for wait_ms in waits if wait_ms < answered_ms), default=0)
+
+
+def silence_ms(connections: Sequence[Ends]) -> float:
+    """Return the time since any of some connections received data; infinite if none ever has, and 0 if unknown.
+
+    Call this in their network namespace.
+    """
+    return min((exchange.silent_ms for exchange in _exchanges(connections)), default=0)
+
+
+def _exchanges(connections: Sequence[Ends]) -> list[_Exchange]:
+    if connections:
+        with suppress(OSError), closing(NetlinkSocket(_SOCK_DIAG)) as kernel:
+            return [exchange for ends in connections if (exchange := _exchange(kernel, ends))]
+    return []
 
 
 def _exchange(kernel: NetlinkSocket, ends: Ends) -> _Exchange | None:

@@ -19,7 +19,7 @@ from raft_dissect.disk.segments import NAME as SEGMENT_NAME
 from raft_dissect.disk.small_files import CLUSTER, INFO, JOIN, METADATA_FILES, MemberFile
 from raft_dissect.disk.sources import read_directories, read_small_files, stored_configuration
 from raft_dissect.disk.startup import likely_library, newest_metadata, start
-from raft_dissect.host.connections import handshake_wait_ms, peer_history
+from raft_dissect.host.connections import handshake_wait_ms, peer_history, silence_ms
 from raft_dissect.host.file_system import with_file_system
 from raft_dissect.host.load import recent_snapshot_bytes, snapshot_times
 from raft_dissect.host.log_files import log_fault
@@ -236,6 +236,7 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
         peers=tuple(member.address for member in facts.members if remote & {*map(canonical, ip_addresses(member))}),
         histories=_histories(facts.members, [ends for ends in connections if ends.remote[0] in remote]),
         stalled_handshakes=tuple(_stalled_handshakes(facts.members, connections)),
+        idle_spares=tuple(_idle_spares(facts.members, connections)),
         callers=tuple(callers) if len(callers) <= _MAX_CALLERS else (),
         is_contacted=shares_host
         or any(ends.local[1] in ports and ends.remote[0] != ends.local[0] for ends in connections),
@@ -243,19 +244,26 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
     return facts._replace(process=process, is_bound_to_address=any(host in hosts for host, _ in listeners))
 
 
+def _with_host(member: Member, connections: Sequence[Ends]) -> list[Ends]:
+    hosts = {*map(canonical, ip_addresses(member))}
+    return [ends for ends in connections if ends.remote[0] in hosts]
+
+
 def _histories(members: Sequence[Member], connections: Sequence[Ends]) -> tuple[PeerHistory, ...]:
-    found = []
-    for member in [member for member in members if member.role != "spare"][:_MAX_HISTORIES]:
-        hosts = {*map(canonical, ip_addresses(member))}
-        found.append(peer_history(member.address, [ends for ends in connections if ends.remote[0] in hosts]))
-    return tuple(filter(None, found))
+    replicas = [member for member in members if member.role != "spare"][:_MAX_HISTORIES]
+    return tuple(filter(None, (peer_history(member.address, _with_host(member, connections)) for member in replicas)))
+
+
+def _idle_spares(members: Sequence[Member], connections: Sequence[Ends]) -> Iterator[str]:
+    spares = (member for member in members if member.role == "spare")
+    return (spare.address for spare in spares if silence_ms(_with_host(spare, connections)) >= 1000 * RECENT_SECONDS)
 
 
 def _stalled_handshakes(members: Sequence[Member], connections: Sequence[Ends]) -> Iterator[StalledHandshake]:
     for member in members:
         listeners = {(canonical(host), port_number(member.address)) for host in ip_addresses(member)}
         dialled = [ends for ends in connections if ends.remote in listeners]
-        if dialled and (wait_ms := handshake_wait_ms(dialled)) >= STALLED_MS:
+        if (wait_ms := handshake_wait_ms(dialled)) >= STALLED_MS:
             yield StalledHandshake(member.address, wait_ms)
 
 

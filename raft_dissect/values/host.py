@@ -215,6 +215,8 @@ class ServerProcess(NamedTuple):
     """The remote ends of its connections whose packets the kernel has repeatedly failed to hand to an interface."""
     stalled_handshakes: tuple[StalledHandshake, ...] = ()
     """The oldest one for each member, if it has waited for a second."""
+    idle_spares: tuple[str, ...] = ()
+    """The addresses of the spares among `peers` from which no open connection has had data for `RECENT_SECONDS`."""
 
     @property
     def is_out_of_files(self) -> bool:

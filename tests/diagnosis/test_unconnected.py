@@ -30,6 +30,7 @@ def _check(path):
         pytest.param({"peers": _VOTERS}, 10, True, True, id="unconnected"),
         pytest.param({"peers": _VOTERS}, 40, False, True, id="go-dqlite would have tried it"),
         pytest.param({"peers": (*_VOTERS, address(4))}, 10, False, False, id="connected"),
+        pytest.param({"peers": (*_VOTERS, address(4)), "idle_spares": (address(4),)}, 10, True, False, id="idle"),
         pytest.param({"peers": _VOTERS, "callers": ("192.0.2.1:40000",)}, 10, False, False, id="perhaps behind NAT"),
         pytest.param({"peers": _VOTERS, "callers": ("127.0.0.1:40000",)}, 10, False, False, id="perhaps by a proxy"),
     ],

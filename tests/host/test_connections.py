@@ -1,5 +1,6 @@
 """The history of real TCP connections, as the kernel reports it."""
 
+import math
 import os
 import re
 import socket
@@ -11,7 +12,7 @@ from contextlib import contextmanager
 import pytest
 
 from raft_dissect.capture.processes.finding import Ends
-from raft_dissect.host.connections import _TcpInfo, handshake_wait_ms, peer_history
+from raft_dissect.host.connections import _TcpInfo, handshake_wait_ms, peer_history, silence_ms
 from tests.support.drive.command import environment
 from tests.support.rig.network import Network
 from tests.support.rig.waiting import wait_for
@@ -136,6 +137,16 @@ def test_a_response_on_another_connection_refutes_an_older_stalled_handshake():
         peer.send(b"x")
         served.recv(2, socket.MSG_WAITALL)
         assert handshake_wait_ms([_ends(served), _ends(stalled)]) == 0
+
+
+def test_a_peer_is_silent_since_its_last_data_on_any_connection():
+    with _connection() as (first, _), _connection() as (second, peer):
+        first.send(b"x")
+        assert silence_ms([_ends(first), _ends(second)]) == math.inf
+        sent = time.monotonic()
+        peer.send(b"x")
+        second.recv(1)
+        assert silence_ms([_ends(first), _ends(second)]) <= 1000 * (time.monotonic() - sent) + 20
 
 
 @contextmanager

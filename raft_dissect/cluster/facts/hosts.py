@@ -147,6 +147,8 @@ class HostView(NamedTuple):
     """The members whose response to a handshake is overdue, and the nanoseconds since that handshake."""
     long_stalled: tuple[ServerName, ...] = ()
     """Those of `awaited` whose handshake began before the capture."""
+    idle_spares: tuple[ServerName, ...] = ()
+    """The spares that are connected, but have sent nothing for long. A hung process keeps its connections too."""
     earlier: tuple[HostFacts, ...] = ()
     """The other inspections of the last few seconds, oldest first."""
     statement_waits: tuple[float, ...] = ()

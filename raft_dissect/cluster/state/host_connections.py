@@ -48,6 +48,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
         unanswering=tuple(name for name, wait_ns in waits.items() if wait_ns >= _SHORT_NS),
         slow_to_answer=tuple(name for name, wait_ns in waits.items() if wait_ns < _SHORT_NS),
         unconnected=tuple((name, _dial_outcome(name, evidence)) for name in _unconnected(view, facts, evidence)),
+        idle_spares=tuple(_idle_spares(view, facts, evidence)),
         awaited=tuple((dict(_awaited(facts, evidence)) | long_stalled).items()),
         long_stalled=tuple(long_stalled),
         is_looped=view.server is not None and exchange_raft(view.server, view.server, evidence),
@@ -76,6 +77,15 @@ def _unconnected(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tup
     connected |= {client for client, _, route in evidence.contacts if route.timelines("accepted")}
     remote = {name for host, name in peers.items() if host not in here and not is_loopback(host)}
     return tuple(name for name, _ in facts.listed if name in remote - connected)
+
+
+def _idle_spares(view: HostView, facts: ClusterFacts, evidence: Evidence) -> Iterator[ServerName]:
+    """Yield the idle spares that neither a probe nor a new connection in either direction has tested."""
+    idle = view.facts.process.idle_spares if view.facts.process and view.facts.probes is None else ()
+    callers = {client for client, _, route in evidence.contacts if route.timelines("accepted")}
+    for name, member in facts.listed:
+        if member.address in idle and name not in callers and not evidence.at_port(name, "greeted").first_from(0):
+            yield name
 
 
 def _dial_outcome(name: ServerName, evidence: Evidence) -> DialOutcome:
