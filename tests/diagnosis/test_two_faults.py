@@ -301,6 +301,11 @@ def test_members_whose_flooded_attempts_reach_no_flapping_host_are_not_cut_off()
     assert missing == {"10.77.0.4", "10.77.0.5"}
 
 
+def test_a_traced_follower_does_not_blame_the_other_one_for_its_flooded_packets():
+    """At node2. The link of the leader, node3, flaps."""
+    assert "node1" not in run("health", path("flapping-leader.bystander")).out
+
+
 def test_the_flooded_probes_of_other_members_do_not_show_that_a_local_rule_was_removed():
     """At LXD's node4, which drops its own connections. node1 is switched off, and every member probes it."""
     assert "check the outbound rules of its own firewall" in run("health", path("outbound-drop-and-flooded-probes")).out

@@ -235,7 +235,7 @@ def _is_overheard(outage: Outage, evidence: Evidence) -> bool:
 
     A switch floods the packets for a host only while it is unplugged, and hides the periods in which the link works.
     """
-    if evidence.vantage in (outage.sender, outage.receiver) or evidence.lifecycle:
+    if any(end == evidence.vantage or evidence.is_traced(end) for end in (outage.sender, outage.receiver)):
         return False
     name, contacts = outage.receiver, evidence.contacts
     peers = {to for client, to, route in contacts if client == name and route.timelines("sent")}
