@@ -59,6 +59,13 @@ def test_the_action_for_a_lost_leader_comes_with_its_fault():
     assert "server 10.77.0.2 is now at 10.77.0.102" in line
 
 
+def test_a_listed_candidate_neither_replaces_a_vanished_member_nor_hides_it():
+    """At LXD's leader. node5 is unplugged. node1 is out of file descriptors, and requests votes as a spare."""
+    line = run("health", path("gone-and-stray-candidate")).out
+    assert "server node5 is unreachable" in line
+    assert "moved" not in line
+
+
 def test_no_client_is_blamed_for_the_lock_of_a_write_that_no_quorum_can_store():
     findings = analyze(path("down-and-unwritable")).findings
     assert [found.severity for found in findings if found.kind == "locked_database"] == ["note"]

@@ -66,8 +66,13 @@ def _may_be_meant(
 
 def _is_listed_at(server: ServerFact, lost: Unreached, evidence: Evidence) -> bool:
     """Whether a member list gives a vacant address for the server's id."""
-    own = (member for listed in evidence.member_lists[-1:] for member in listed.members if member.id == server.name)
-    return lost.kind in _VACANT and any(lost.receiver in hosts_of(member) for member in own)
+    return lost.kind in _VACANT and server.name in _listed_ids(lost.receiver, evidence)
+
+
+def _listed_ids(host: ServerName, evidence: Evidence) -> set[int]:
+    """Return the ids that the latest member list has at a host."""
+    members = (member for listed in evidence.member_lists[-1:] for member in listed.members)
+    return {member.id for member in members if member.id is not None and host in hosts_of(member)}
 
 
 def _is_proof(server: ServerFact, lost: Unreached, leaders: Container[ServerName], facts: ClusterFacts) -> bool:
@@ -139,7 +144,8 @@ def _may_succeed(server: ServerFact, lost: Unreached, by_leader: bool, facts: Cl
         return False  # the peers know its address
     if silent_since is not None:
         return isinstance(lost.receiver, str) and silent_since < first and evidence.is_stray(name)
-    is_other_id = server.id is not None and isinstance(lost.receiver, int)
+    ids = {lost.receiver} if isinstance(lost.receiver, int) else _listed_ids(lost.receiver, evidence)
+    is_other_id = server.id is not None and bool(ids) and server.id not in ids
     if is_other_id or not evidence.raft_from(name, lost.sender).first_from(0):
         return False  # without its requests to the caller, the capture would not show the responses either
     if by_leader and server.id is not None:  # it gets responses if it advertises its new address, but no entries
