@@ -50,6 +50,14 @@ def test_a_stalled_handshake_does_not_implicate_a_peer_that_may_work(tmp_path, r
     assert "has not answered" not in at_follower(tmp_path, **reason)
 
 
+def test_voters_that_respond_to_probes_count_towards_the_quorum_despite_old_handshakes(tmp_path):
+    stalled = tuple(StalledHandshake(address(peer), 60_000) for peer in (1, 3))
+    facts = host(2, probes={}, process=RUNNING._replace(stalled_handshakes=stalled))
+    line = run("health", write_inspected(tmp_path, facts)).out
+    assert line.startswith("unknown")
+    assert "too few" not in line
+
+
 def test_stalled_handshakes_with_a_working_leader_and_another_peer_implicate_the_own_path(tmp_path):
     line = at_follower(tmp_path, [1, 3])
     assert "check for a proxy or a NAT rule on server node2" in line

@@ -42,6 +42,11 @@ def test_a_leader_is_watched_until_it_tries_a_spare(tmp_path, fields, seconds, c
     assert (is_awaiting, state, "the leader has no connection with" in remarks) == (continues, "healthy", is_mentioned)
 
 
+def test_a_new_connection_with_an_idle_spare_ends_the_watch():
+    """go-dqlite with two healthy members. The spare's application runs no statement."""
+    assert _check(TEST_DATA / "services/idle-spare.pcapng.xz")[:2] == (False, "healthy")
+
+
 def test_one_refusal_by_a_spare_is_reported_and_ends_the_watch():
     """go-dqlite with two members. The spare was killed."""
     is_awaiting, state, remarks = _check(TEST_DATA / "services/spare-refuses-once.pcapng.xz")
