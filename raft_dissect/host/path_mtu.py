@@ -12,7 +12,7 @@ import ssl
 import struct
 from contextlib import suppress
 
-from raft_dissect.values.host import PROBE_WINDOW
+from raft_dissect.values.host import PROBE_PADDING, PROBE_WINDOW
 
 _CONNECT_SECONDS = 0.9
 """Linux retransmits a SYN after a second, and a path that needs that proves nothing."""
@@ -28,8 +28,6 @@ _TCP_INFO = struct.Struct("=24xII36xI28xI16xQ")
 _IDLE_LINK_MICROSECONDS = 20_000
 """A full queue on this host would refuse large packets too, but would also have delayed the SYN."""
 _RESET_ON_CLOSE = struct.pack("=ii", 1, 0)
-_PADDING = "x" * 99
-"""An application protocol that no server selects. Each entry takes a further byte for its length."""
 
 
 def failing_mtu(
@@ -48,7 +46,8 @@ def failing_mtu(
         connection.settimeout(_CONNECT_SECONDS)
         connection.connect(address)
         segment = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG)
-        context.set_alpn_protocols(["http/1.1", *[_PADDING] * (segment // (len(_PADDING) + 1))])
+        entries = segment // (len(PROBE_PADDING) + 1)  # each takes a further byte for its length
+        context.set_alpn_protocols(["http/1.1", *[PROBE_PADDING] * entries])
         with context.wrap_socket(connection, do_handshake_on_connect=False) as secured:
             if not _gets_response(secured):
                 return mtu if _is_stuck(secured) else None

@@ -44,7 +44,7 @@ class CapturedProbes:
         self._probes: dict[tuple[str, str], list[CapturedProbe]] = {}
 
     def note_opened(self, source: Endpoint, target: Endpoint, time_ns: int) -> None:
-        """Record a probe's SYN."""
+        """Record a probe's SYN, or its full-sized segment if the capture lacks the SYN."""
         probes = get_or_create(self._probes, (source.host, target.host), list)
         if len(probes) >= _MAX_PER_PAIR:
             kept = {probe.port: probe for probe in probes[: _MAX_PER_PAIR // 2] if probe.answered_ns is None}

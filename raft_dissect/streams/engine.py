@@ -407,7 +407,7 @@ class Engine:
         elif flags & SYN and self._transport.is_syn_after_refusal(direction, segment, place):
             direction = self._open(segment.key, direction, place, direction.connection.there.stream.number)
         connection = direction.connection
-        if flags & SYN and segment.is_probe:
+        if (flags & SYN or (segment.length and connection.client is None)) and segment.is_probe:
             connection.ignore_as_probe()
             self._notices.probed(direction.stream.source, direction.stream.destination, place.time_ns)
         elif connection.ignored and (segment.length or flags & RST):

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, below_network, network_layer
 from raft_dissect.streams.tunnels import inside
 from raft_dissect.values import Endpoint
-from raft_dissect.values.host import PROBE_MSS, PROBE_WINDOW
+from raft_dissect.values.host import PROBE_MSS, PROBE_PADDING, PROBE_WINDOW
 
 if TYPE_CHECKING:
     from raft_dissect.streams.link import Network
@@ -39,6 +39,7 @@ _STAMP_OPTION = b"\x01\x01\x08\x0a"
 """Two bytes of padding, and the option's kind and length (RFC 7323, appendix A)."""
 _PROBE_OPTION = b"\x02\x04" + PROBE_MSS.to_bytes(2, "big")
 _PROBE_WINDOW = PROBE_WINDOW.to_bytes(2, "big")
+_PROBE_PADDING = PROBE_PADDING.encode()
 
 
 def opens_probe(header: bytes) -> bool:
@@ -80,8 +81,13 @@ class Segment:
 
     @property
     def is_probe(self) -> bool:
-        """Whether this SYN opens a probe of `health`."""
-        return opens_probe(self.packet[self.tcp : self.tcp + 24])
+        """Whether this is the SYN of a probe of `health`, or its full-sized segment.
+
+        After the SYN, the window alone could be that of any connection.
+        """
+        if self.flags & SYN:
+            return opens_probe(self.packet[self.tcp : self.tcp + 24])
+        return self.packet[self.tcp + 14 : self.tcp + 16] == _PROBE_WINDOW and _PROBE_PADDING in self.data
 
     @property
     def has_zero_window(self) -> bool:

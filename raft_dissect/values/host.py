@@ -21,6 +21,8 @@ It is small, so that a path that loses large packets does not make a peer look h
 """
 PROBE_WINDOW = 1189
 """The receive window in the SYN of a probe that tests the path MTU, and therefore has the usual segment size."""
+PROBE_PADDING = "x" * 99
+"""The application protocol that fills the ClientHello of the full-sized probe. No server selects it."""
 RECENT_SECONDS = 30
 BURDENED_PERCENT = 50
 """A thread that runs, or waits for a CPU, this much of the time can explain a server's delays."""

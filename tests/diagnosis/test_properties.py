@@ -76,6 +76,7 @@ _ALWAYS = {
     "member list": ("27007-", "27014-", "35323-", "44031-"),
     "IPv6": ("11225-", "15100-", "35620-", "s8-reorder10-canon-0.18.1.", "peer-drops-arp", "routing-loop"),
     "drops": (
+        "drops-long-packets",
         "s9-canon0.18.1+cowsql",
         "clocks-differ.old-leader",
         "commits-what-is-lost",
@@ -114,7 +115,6 @@ _ALWAYS = {
 """By law: parts of the names of the captures that are in every sample, because each tests a rule of its own."""
 _EXCEPTIONS = {
     "drops": {
-        "without its SYN, a probe counts as evidence of the same fault": ("services/drops-long-packets.pcapng",),
         "without its messages, a peer that has moved is only unreachable": ("services/moved-and-partitioned.pcapng",),
     },
     "IPv6": {

@@ -8,7 +8,7 @@ from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, THREE, host, 
 from tests.support.build.notices import ONE, TWO, icmp
 from tests.support.build.packets import MILLISECOND, START, SYN, Address, Connection, capture, ethernet, ipv4, tcp
 from tests.support.build.scripts import address
-from tests.support.build.tcp_fields import sent_at
+from tests.support.build.tcp_fields import sent_at, windowed
 from tests.support.build.transformations import by_time
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
@@ -160,6 +160,15 @@ def test_a_probe_that_loses_large_packets_degrades_the_cluster_if_it_leads_to_a_
     assert done.code == code
     assert f"full-sized packets from server node1 to server node{peer} are lost" in done.out
     assert "an MTU of 1500" in done.out
+
+
+@pytest.mark.parametrize(("data", "is_evidence"), [(b"x" * 1448, False), (b"\x17" * 1448, True)], ids=["probe", "TLS"])
+def test_a_full_sized_probe_is_no_evidence_even_if_its_syn_preceded_the_capture(data, is_evidence):
+    """Both connections have the probe's window."""
+    segment = windowed(Connection(Address("10.0.0.1", 41000), Address("10.0.0.2", 9001)).data(0, data), 1189)
+    packets = by_time([*FOLLOWING, *sent_at(*((ms, segment) for ms in (1000, 1400, 2200, 3800, 7000)))])
+    (cluster,) = analyze(packets).clusters
+    assert bool(cluster.unreached) == is_evidence
 
 
 def test_working_path_mtu_discovery_is_no_fault():
