@@ -56,6 +56,7 @@ class GoDrillCluster(Rig[_Node]):
 
     def __init__(self, plan: Plan, situation: Situation) -> None:
         super().__init__(switched=situation.is_switched, addressing=plan.surroundings.addressing)
+        self.network.tuning = plan.surroundings.tuning
         self._plan = plan
         self._situation = situation
 

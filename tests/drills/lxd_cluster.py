@@ -96,7 +96,9 @@ class LxdDrillCluster:
 def lxd_cluster(plan: Plan, situation: Situation) -> Iterator[LxdDrillCluster]:
     """An idle cluster gets no writes from here: the leader's own heartbeats write every ten seconds."""
     product = IncusCluster if plan.product == "incus" else LxdCluster
-    with product(plan.join_order, plan.surroundings.addressing) as daemons, situation.cleanup:
+    daemons = product(plan.join_order, plan.surroundings.addressing)
+    daemons.network.tuning = plan.surroundings.tuning
+    with daemons, situation.cleanup:
         cluster, finished = LxdDrillCluster(daemons), threading.Event()
         situation.cluster = cluster
         jobs = [(cluster.poll, _POLL_SECONDS)]

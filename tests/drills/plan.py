@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from tests.drills.situations import SITUATIONS
 from tests.drills.truth import Surroundings
+from tests.support.rig import tuning
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -183,6 +184,11 @@ def in_subnets(plan: Plan) -> Plan:
         return plan
     addressing = _deal(_ROUTER_DECKS[plan.surroundings.addressing[-4:]], plan.seed)
     return replace(plan, surroundings=replace(plan.surroundings, addressing=addressing))
+
+
+def tuned(plan: Plan) -> Plan:
+    """Give the hosts unusual kernel settings, regardless of the fault."""
+    return replace(plan, surroundings=replace(plan.surroundings, tuning=tuning.drawn(plan.seed)))
 
 
 def _fewest_members(plan: Plan) -> int:

@@ -30,6 +30,8 @@ class Surroundings:
     """Whether the operator passes `--members`."""
     arrival_seconds: int = 15
     """Time from the first fault to the start of the late views."""
+    tuning: str = ""
+    """The names of the hosts' unusual kernel settings, separated by spaces."""
 
     @property
     def heartbeat_seconds(self) -> float:

@@ -16,6 +16,7 @@ import time
 import traceback
 from collections import Counter
 from concurrent.futures import ProcessPoolExecutor, as_completed
+from dataclasses import replace
 from pathlib import Path
 from statistics import median
 
@@ -23,6 +24,7 @@ from tests.drills.go_cluster import SOURCE
 from tests.soak.hosts.lab import PRODUCTS, Result, Scenario, formed
 from tests.soak.hosts.mixtures import mixture
 from tests.soak.hosts.scenarios import SCENARIOS
+from tests.support.rig import tuning
 from tests.support.rig.build import built_go
 
 
@@ -35,8 +37,11 @@ def _seeds(text: str) -> list[str]:
     return [str(seed) for seed in range(int(first), int(last or first) + 1)]
 
 
-def _play(name: str, product: str, program: list[str], folder: Path) -> list[Result]:
+def _play(name: str, product: str, program: list[str], folder: Path, *, is_tuned: bool) -> list[Result]:
     scenario, results = _scenario(name), []
+    if is_tuned:
+        scenario = scenario._replace(surroundings=replace(scenario.surroundings, tuning=tuning.drawn(name)))
+        results.append(Result("tuning", "note", scenario.surroundings.tuning))
     try:
         with formed(scenario, product, program, folder / f"{product}-{name}", results) as lab:
             scenario.play(lab)
@@ -50,6 +55,7 @@ def main() -> int:
     parser.add_argument("program", type=Path, help="raft-dissect.pyz, or an installed raft-dissect")
     parser.add_argument("--only", action="append", choices=SCENARIOS, help="repeatable")
     parser.add_argument("--mixtures", type=_seeds, metavar="A-B", help="instead, draw several faults from each seed")
+    parser.add_argument("--tuned", action="store_true", help="give the hosts unusual kernel settings")
     parser.add_argument("--product", action="append", choices=PRODUCTS, help="repeatable")
     parser.add_argument("--jobs", type=int, default=5, help="clusters at a time (default: 5)")
     options = parser.parse_args()
@@ -60,7 +66,7 @@ def main() -> int:
     built_go(SOURCE)
     with ProcessPoolExecutor(options.jobs) as pool:
         jobs = {
-            pool.submit(_play, name, product, program, folder): f"{product} {name}"
+            pool.submit(_play, name, product, program, folder, is_tuned=options.tuned): f"{product} {name}"
             for name in options.mixtures or options.only or SCENARIOS
             for product in _scenario(name).products
             if product in (options.product or PRODUCTS)

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from tests.support.rig.capturing import Capture
 from tests.support.rig.needs import has_iptables
 from tests.support.rig.switch import Switch
+from tests.support.rig.tuning import settings
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
@@ -68,6 +69,8 @@ class Network:
         """The name of the namespace through which all packets pass."""
         self.switch: Switch | None = None
         """The switch that joins the hosts; None if a bridge does."""
+        self.tuning = ""
+        """The names of the kernel settings for the hosts that are added from now on, separated by spaces."""
         self._switched = switched
         self._seed = seed
         self._hosts: list[int] = []
@@ -152,6 +155,8 @@ class Network:
                 *routes,
             ],
         )
+        if tuned := settings(self.tuning, host):
+            self._run(host, "sysctl", "-qw", *tuned)
         if self.switch is not None:
             with self.socket(host, socket.AF_INET, socket.SOCK_DGRAM) as asker:
                 _disable_offload(asker, EDGE)
