@@ -156,3 +156,9 @@ def test_an_only_voter_that_is_back_needs_no_election():
     stem = TEST_DATA / "reported" / "sole-voter-restarted"
     report = run("report", "--members", f"{stem}.csv", f"{stem}.pcapng.xz").out
     assert ("node2 restarted" in report, "No leader for" in report) == (True, False)
+
+
+def test_a_non_voter_does_not_take_a_firewalled_former_leader_for_a_vanished_host():
+    """Server 6 requests votes, but not from server 3. Its host responds to ARP."""
+    kinds = [finding["kind"] for finding in diagnosed(55448, "at3.wire.late").alarms]
+    assert kinds == ["stale_clients", "server_unresponsive"]

@@ -27,6 +27,7 @@ from raft_dissect.cluster.state.hosts import inspected, refuses_while_running
 from raft_dissect.cluster.state.losses import is_lossy
 from raft_dissect.cluster.state.observer import Observers
 from raft_dissect.cluster.state.partitions import cut_off
+from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.reinstalled import displaced
 from raft_dissect.cluster.state.silent import silent
 from raft_dissect.util.addresses import split, subnet
@@ -221,8 +222,8 @@ def _unreached(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Itera
         ended = None
     # An ICMP error from the address itself comes from a host that forwards the port, or from a NAT in front of it.
     is_unsure = is_pause or any(failure.by in evidence.hosts(name) for failure in outage.failures)
-    is_unsure = is_unsure or _may_be_filtered(gap, outage, evidence)
-    if is_unsure or _is_between_rounds(name, gap, facts) or _has_unknown_source(outage, facts, evidence):
+    is_unsure = is_unsure or _may_be_filtered(gap, outage, evidence) or _is_between_rounds(name, gap, facts)
+    if is_unsure or _is_seen_by_non_voter(gap, outage, facts, evidence) or _has_unknown_source(outage, facts, evidence):
         yield Episode(name, attempts(), first, begun, ended)
     else:
         yield Episode(name, attempts("host unanswered"), first, begun, ended, "unacknowledged", outage.ended)
@@ -280,6 +281,18 @@ def _may_be_filtered(gap: SilentPeriod, outage: Outage, evidence: Evidence) -> b
     if not (is_short and gap.since is None and outage.of_kind("unanswered") == outage.failures):
         return False
     return subnet(split(outage.failures[0].address)[0]) not in map(subnet, evidence.hosts(outage.sender))
+
+
+def _is_seen_by_non_voter(gap: SilentPeriod, outage: Outage, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether a non-voter's attempts time out, without ARP or ICMP errors, while another server leads.
+
+    A running server behind a firewall would be just as silent, because it requests votes only from voters.
+    """
+    has_errors = outage.of_kind("unresolved") or outage.of_kind("unreachable")
+    if has_errors or _was_sending(outage.receiver, gap.since, evidence):
+        return False
+    is_led = facts.current_leader is not None and facts.current_leader.leader != outage.receiver
+    return is_led and any(outage.sender in quorum(facts, place).others for place in (outage.first, outage.last))
 
 
 def _is_stray_attempt(gap: SilentPeriod, outage: Outage, evidence: Evidence) -> bool:
