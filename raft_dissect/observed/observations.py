@@ -251,8 +251,7 @@ class ObservedConnection:
     def reverse(self) -> None:
         """Swap client and server.
 
-        If no SYN was captured, the side with the lower port is assumed to be the server. Raft traffic can later show
-        that this assumption was wrong.
+        If no SYN was captured, the server is chosen by its port. Raft traffic can later show that this was wrong.
         """
         self.client, self.server, self.sent, self.served = self.server, self.client, self.served, self.sent
         self.alert = self.answered = self.keep_alive = None

@@ -124,11 +124,11 @@ class Connection:
 
     @property
     def port(self) -> int:
-        """The server's port; the lower of the two if the SYN was not captured."""
+        """The server's port; the more likely of the two if the SYN was not captured."""
         there = self.there.stream
         if self.client is not None:
             return self.client.stream.destination.port
-        return min(there.source.port, there.destination.port)
+        return min(there.source.port, there.destination.port) if there.observed is None else there.observed.server.port
 
     def forget(self) -> None:
         """Drop the directions, so that a remaining reference to the connection does not keep them in memory."""

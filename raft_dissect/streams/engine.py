@@ -119,7 +119,7 @@ class Engine:
         self._events: list[Event] = []
         self._clients: list[ClientEvent] = []
         self._fragments = Fragments(self.statistics.skipped, self._events)
-        self._observer = Observer()
+        self._observer = Observer(ports or ())
         self.observations = self._observer.observations
         """The evidence about hosts and connections, independent of their payload."""
         self._transport = Transport(self._events, self._observer)

@@ -11,7 +11,7 @@ cdef int ACK, FIN, RST, SYN
 
 cdef class Observer:
     cdef readonly object observations
-    cdef object _searched_ns
+    cdef object _listeners, _ports, _searched_ns
 
     @cython.locals(flags=int, observed=ObservedConnection)
     cdef segment(self, Direction direction, Segment segment, place)
@@ -25,8 +25,8 @@ cdef class Observer:
     cdef _first_payload(self, Direction direction, ObservedConnection observed, data, place)
     cdef _first_request(self, ObservedConnection observed, data, place)
 
-    @cython.locals(client=Direction, either=Direction)
-    cdef _open(self, Direction direction, int flags, place)
+    @cython.locals(client=Direction, either=Direction, flags=int)
+    cdef _open(self, Direction direction, Segment segment, place)
 
     cdef _ends(self, Direction direction, ObservedConnection observed, Segment segment, end)
     cdef Connections _route(self, ObservedConnection observed)

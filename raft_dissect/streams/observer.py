@@ -6,17 +6,21 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.observed.life_signs import LifeSigns
+from raft_dissect.observed.listeners import ListeningPorts
 from raft_dissect.observed.observations import MAX_IDLE_NS, MIN_IDLE_NS, End, Loss, Observations, ObservedConnection
 from raft_dissect.streams.directions import UNKNOWN
 from raft_dissect.streams.segments import ACK, FIN, RST, SYN
 from raft_dissect.streams.tls_handshakes import ALERT, HANDSHAKE, Handshake
 from raft_dissect.streams.tls_records import RecordFollower, next_record, starts_record
+from raft_dissect.util.addresses import port_number
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from raft_dissect.observed.observations import Connections, EvidenceKind
     from raft_dissect.streams.directions import Direction
     from raft_dissect.streams.segments import Segment
-    from raft_dissect.values import Place
+    from raft_dissect.values import Place, Stream
 
 _DQLITE_HANDSHAKE = (1).to_bytes(8, "little")
 _MANY_SEGMENTS = 20
@@ -34,14 +38,16 @@ _RECONNECT_NS = 3_000_000_000
 class Observer:
     """Sees every packet that opens or ends a connection, and the first payload in each direction."""
 
-    def __init__(self) -> None:
+    def __init__(self, ports: Collection[int] = ()) -> None:
+        """`ports` are known to be those of servers."""
         self.observations = Observations()
+        self._ports, self._listeners = frozenset(ports), ListeningPorts()
         self._searched_ns = 0
 
     def segment(self, direction: Direction, segment: Segment, place: Place) -> None:
         """Process the flags and options of a segment."""
         flags = segment.flags
-        observed = direction.stream.observed or self._open(direction, flags, place)
+        observed = direction.stream.observed or self._open(direction, segment, place)
         by_client = direction.activity is observed.sent
         if not self.observations.sees_both_ends:
             self.observations.sees_both_ends = direction.stream.synthesized or direction.activity is not observed.first
@@ -192,10 +198,13 @@ class Observer:
             self.observations.sees_tls_hellos = True
             self.observations.changes += 1
 
-    def _open(self, direction: Direction, flags: int, place: Place) -> ObservedConnection:
-        stream = direction.stream
-        is_client = not flags & ACK if flags & SYN else stream.source.port >= stream.destination.port
-        client = direction if is_client else direction.peer
+    def _open(self, direction: Direction, segment: Segment, place: Place) -> ObservedConnection:
+        flags = segment.flags
+        if flags & SYN:
+            client = direction.peer if flags & ACK else direction
+            self._listeners.note(client.stream.destination.port)
+        else:
+            client = direction if self._is_from_client(direction.stream, segment.length > 0) else direction.peer
         ends = client.stream.source, client.stream.destination
         observed = ObservedConnection(self.observations, *ends, client.activity, client.peer.activity)
         observed.found, observed.first = None if flags & SYN else place, direction.activity
@@ -208,6 +217,13 @@ class Observer:
         if not flags & SYN:
             self.observations.clients.preexisting.append(observed)
         return observed
+
+    def _is_from_client(self, stream: Stream, has_payload: bool) -> bool:
+        """Whether the first packet of a connection that predates the capture is probably the client's."""
+        listed = self.observations.supplied_members
+        known = self._ports.union(filter(None, (port_number(m.address) for m in listed.members)) if listed else ())
+        source, destination = stream.source.port, stream.destination.port
+        return self._listeners.choose(source, destination, has_payload, known) == destination
 
     def _ends(self, direction: Direction, observed: ObservedConnection, segment: Segment, end: End) -> None:
         if observed.end is not None or observed.is_over:

@@ -126,7 +126,8 @@ def _is_request(direction: Direction, segment: bytes) -> bool:
     # Responses use the same type numbers as requests. But a server never sends a header in its own segment, and its DB
     # and EMPTY responses are one word long.
     is_certain = len(segment) == _HEAD or (type_ in (_PREPARE, _EXEC_SQL) and words > 1)
-    return is_certain or direction.stream.source.port > direction.stream.destination.port
+    observed = direction.stream.observed
+    return is_certain or (observed is not None and observed.client == direction.stream.source)
 
 
 def _note_leader(direction: Direction, observed: ObservedConnection, segment: bytes) -> None:
