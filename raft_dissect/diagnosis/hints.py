@@ -138,8 +138,9 @@ def unusual_paths(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
 
 
 def _router_errors(facts: ClusterFacts, own: ServerName) -> Iterator[Step]:
-    """Describe the peers that a router keeps reporting as unreachable. For a host that is gone, that is no news."""
+    """Describe the peers that a router keeps reporting as unreachable. That is no news if one is gone or moved."""
     gone = {found.server for found in facts.absences if found.kind == "gone" and found.is_current}
+    gone |= {found.server for found in facts.rebindings if found.is_proven and not found.is_over}
     since_ns = facts.end.time_ns - RETRY_NS if facts.end else 0
     reported: dict[tuple[str, bool], dict[ServerName, None]] = {}
     for lost in (lost for lost in facts.unreached if (lost.sender, lost.kind) == (own, "unreachable")):
