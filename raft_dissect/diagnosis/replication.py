@@ -6,16 +6,17 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.reinstalled import ignored_rejections, ignored_since
+from raft_dissect.cluster.timing import SLOWEST, timing
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.words import SAFE_REJOIN, seconds_between, server
-from raft_dissect.util.units import counted, duration
+from raft_dissect.util.units import SECOND_NS, counted, duration
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, Truncation
+    from raft_dissect.cluster.facts import CatchUp, ClusterFacts, Truncation
 
-_CATCH_UP_SECONDS = 5.0
+_CATCH_UP_NS = 5 * SECOND_NS
 """Minimum duration of a reported catch-up."""
 
 
@@ -32,7 +33,7 @@ def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
         if catch_up.finished is None and latest is not None and latest.leader != catch_up.leader:
             continue  # the leader of this catch-up was deposed
         end = catch_up.finished or facts.end
-        if catch_up.unread or end is None or seconds_between(catch_up.place, end) < _CATCH_UP_SECONDS:
+        if catch_up.unread or end is None or end.time_ns - catch_up.place.time_ns < _least_ns(catch_up, facts):
             continue
         if facts.is_joining(catch_up.follower, end):
             continue
@@ -53,6 +54,12 @@ def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
             (catch_up.follower, catch_up.leader),
             (catch_up.place, *((catch_up.finished,) if catch_up.finished else ())),
         )
+
+
+def _least_ns(catch_up: CatchUp, facts: ClusterFacts) -> int:
+    """After one rejection, the leader may just await its next heartbeat. A busy cluster does not show that interval."""
+    pause_ns = timing(facts.election_timeout_bounds[1] or SLOWEST).pause_ns
+    return _CATCH_UP_NS if catch_up.rejections > 1 else max(_CATCH_UP_NS, pause_ns)
 
 
 def lost_entries(facts: ClusterFacts) -> Iterator[Finding]:
