@@ -11,7 +11,8 @@ if TYPE_CHECKING:
 
 _Key = TypeVar("_Key")
 
-_INITIAL_TTLS = (64, 128, 255)
+INITIAL_TTLS = (64, 128, 255)
+"""A packet that still has one of these passed no router, so its source MAC address is its sender's."""
 _MAX_SOURCES = 4096
 _MAX_DELIVERIES = 8
 
@@ -27,7 +28,7 @@ class Delivery(NamedTuple):
     @property
     def hops(self) -> int:
         """The number of routers that the packet has passed."""
-        return min(initial for initial in _INITIAL_TTLS if initial >= self.ttl) - self.ttl
+        return min(initial for initial in INITIAL_TTLS if initial >= self.ttl) - self.ttl
 
 
 class Deliveries:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.observed.hardware import Claim
-from raft_dissect.observed.hops import Delivery
+from raft_dissect.observed.hops import INITIAL_TTLS, Delivery
 from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, network_layer
 from raft_dissect.streams.segments import RST, SYN, host_of, host_text, ports_of
 from raft_dissect.util.bounded import put
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
 
 _ETHERNET = 1
 _ETHERNET_HEADER = 14
-_INITIAL_TTL = 64
-"""Linux's initial TTL. A packet that still has it passed no router, so its source MAC address is its sender's."""
 _TRACEROUTE_TTL = 30
 """The highest TTL that `traceroute` and `mtr` try by default."""
 _MAX_TRACEROUTES = 1000
@@ -97,7 +95,7 @@ class Senders:
         if host_text(header.destination) not in self._observed.hardware.claims and packet.data[:6] != header.source_mac:
             self.claim(header.destination, packet.data[:6], place, is_unsolicited=False)
         # A reset may come from any host that wrongly receives the packets for this address.
-        if header.ttl == _INITIAL_TTL and not segment.flags & RST and any(header.source_mac):
+        if header.ttl in INITIAL_TTLS and not segment.flags & RST and any(header.source_mac):
             host, sources = host_text(header.source), self._observed.sources
             if sources.mac_of(host) != mac:
                 sources.note(host, Claim(place, mac, is_unsolicited=False))
