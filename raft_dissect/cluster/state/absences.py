@@ -284,15 +284,16 @@ def _may_be_filtered(gap: SilentPeriod, outage: Outage, evidence: Evidence) -> b
 
 
 def _is_seen_by_non_voter(gap: SilentPeriod, outage: Outage, facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether a non-voter's attempts time out, without ARP or ICMP errors, while another server leads.
+    """Whether a non-voter's attempts time out, without ARP or ICMP errors.
 
-    A running server behind a firewall would be just as silent, because it requests votes only from voters.
+    A running server behind a firewall would be just as silent, because it requests votes only from voters. An only
+    voter would keep leading.
     """
     has_errors = outage.of_kind("unresolved") or outage.of_kind("unreachable")
     if has_errors or _was_sending(outage.receiver, gap.since, evidence):
         return False
-    is_led = facts.current_leader is not None and facts.current_leader.leader != outage.receiver
-    return is_led and any(outage.sender in quorum(facts, place).others for place in (outage.first, outage.last))
+    roles = (quorum(facts, place) for place in (outage.first, outage.last))
+    return any(outage.sender in found.others and len(found.voters) > 1 for found in roles)
 
 
 def _is_stray_attempt(gap: SilentPeriod, outage: Outage, evidence: Evidence) -> bool:
