@@ -184,7 +184,9 @@ def _resumed(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Place |
                 return None  # a leader keeps sending too, while the responses wait in TCP
             after = max((after, *(election.place for election in facts.elections if election.candidate == receiver)))
     flows = _proof_of_delivery(sender, receiver, evidence)
-    starts = [flow.sustained_from(after.time_ns + 1, _SUSTAINED_NS) for flow in flows]
+    # A new connection's small handshake passes an MTU fault, and its entries may follow only with the next heartbeat.
+    least_ns = _SUSTAINED_NS + (evidence.timing.pause_ns if _are_large(outage.failures) else 0)
+    starts = [flow.sustained_from(after.time_ns + 1, least_ns) for flow in flows]
     return max(filter(None, starts)) if all(starts) else None
 
 
