@@ -284,16 +284,16 @@ def _may_be_filtered(gap: SilentPeriod, outage: Outage, evidence: Evidence) -> b
 
 
 def _is_seen_by_non_voter(gap: SilentPeriod, outage: Outage, facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether a non-voter's attempts time out, without ARP or ICMP errors.
+    """Whether a non-voter's attempts time out, without ARP or ICMP errors, while a quorum remains reachable.
 
-    A running server behind a firewall would be just as silent, because it requests votes only from voters. An only
-    voter would keep leading.
+    A running server behind a firewall would be just as silent, because it requests votes only from voters.
     """
     has_errors = outage.of_kind("unresolved") or outage.of_kind("unreachable")
     if has_errors or _was_sending(outage.receiver, gap.since, evidence):
         return False
     roles = (quorum(facts, place) for place in (outage.first, outage.last))
-    return any(outage.sender in found.others and len(found.voters) > 1 for found in roles)
+    failing = {lost.receiver for lost in facts.unreached if lost.sender == outage.sender and not lost.ended}
+    return any(outage.sender in found.others and len({*found.voters} - failing) >= found.needed for found in roles)
 
 
 def _is_stray_attempt(gap: SilentPeriod, outage: Outage, evidence: Evidence) -> bool:
