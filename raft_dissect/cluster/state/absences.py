@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import AbsenceKind, Cause, ClusterFacts, Rebinding, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.links import Outage
+    from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.observed.life_signs import SilentPeriod
 
 _KINDS: dict[Cause, AbsenceKind] = {
@@ -293,7 +294,16 @@ def _is_seen_by_non_voter(gap: SilentPeriod, outage: Outage, facts: ClusterFacts
         return False
     roles = (quorum(facts, place) for place in (outage.first, outage.last))
     failing = {lost.receiver for lost in facts.unreached if lost.sender == outage.sender and not lost.ended}
-    return any(outage.sender in found.others and len({*found.voters} - failing) >= found.needed for found in roles)
+    return any(
+        _may_not_vote(outage.sender, found, facts) and len({*found.voters} - failing) >= found.needed for found in roles
+    )
+
+
+def _may_not_vote(name: ServerName, members: Quorum, facts: ClusterFacts) -> bool:
+    """With unknown roles, that is any member that has neither led nor requested votes, while another one leads."""
+    if members.is_known or facts.current_leader is None:
+        return name in members.others
+    return name not in {found.leader for found in facts.leaders} | {found.candidate for found in facts.elections}
 
 
 def _is_stray_attempt(gap: SilentPeriod, outage: Outage, evidence: Evidence) -> bool:
