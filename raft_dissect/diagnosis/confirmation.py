@@ -48,7 +48,7 @@ def return_ns(absence: Absence, facts: ClusterFacts) -> int:
     A host that sends again is still missing if the next retransmission does not reach it. If the process was running
     all along, it follows its leader again only if it has stopped requesting votes.
     """
-    if absence.kind == "gone" and absence.reached is None:
+    if absence.reached is None and (absence.kind == "gone" or _had_timeouts(absence, facts)):
         return thresholds.BACKOFF_NS + thresholds.BLOCKED_NS  # until the next attempt, and until that has failed
     is_doubtful = absence.kind in ("cut_off", "unresponsive") or _may_share_source(absence.server, facts)
     return facts.timing.campaign_ns if is_doubtful else 0
@@ -56,12 +56,13 @@ def return_ns(absence: Absence, facts: ClusterFacts) -> int:
 
 def end_ns(finding: Finding, facts: ClusterFacts) -> int:
     """Return how long ago a finding must have ended, for the same reason as in `return_ns`."""
-    if finding.kind == "server_gone" or (facts.estimated and finding.kind in ("server_down", "silent_follower")):
+    is_estimate = facts.estimated and finding.kind in ("server_down", "silent_follower")
+    if is_estimate or finding.kind in ("server_gone", "server_unresponsive"):
         own = (found for found in facts.absences if (found.server, found.ended) == (finding.servers[0], finding.ended))
-        return max((return_ns(absence, facts) for absence in own), default=0)
-    if finding.kind == "partition":  # one keep-alive can pass for an ACK, until the next attempt has failed
-        return thresholds.BLOCKED_NS
-    return facts.timing.campaign_ns if finding.kind == "server_unresponsive" else 0
+        least_ns = facts.timing.campaign_ns if finding.kind == "server_unresponsive" else 0
+        return max([least_ns, *(return_ns(absence, facts) for absence in own)])
+    # One keep-alive can pass for an ACK, until the next attempt has failed.
+    return thresholds.BLOCKED_NS if finding.kind == "partition" else 0
 
 
 def finding_ns(finding: Finding, facts: ClusterFacts) -> int:
@@ -77,6 +78,14 @@ def finding_ns(finding: Finding, facts: ClusterFacts) -> int:
     if finding.kind in ("vain_candidate", "former_member") and not health(facts).members.is_known:
         return thresholds.ROLES_NS  # until then, a healthy spare looks the same
     return least_ns
+
+
+def _had_timeouts(absence: Absence, facts: ClusterFacts) -> bool:
+    """Whether connection attempts to an unresponsive server timed out. Later timeouts are reported late."""
+    if absence.kind != "unresponsive" or absence.ended is None:
+        return False
+    own = (lost for lost in facts.unreached if (lost.receiver, lost.kind) == (absence.server, "unanswered"))
+    return any(lost.ended is None and absence.begun <= lost.last and lost.place < absence.ended for lost in own)
 
 
 def _may_share_source(name: ServerName, facts: ClusterFacts) -> bool:

@@ -179,7 +179,7 @@ KINDS: dict[str, Kind] = {
         topics=("logs", "network"),
     ),
     "server_back": Kind(
-        "a missing server is back; after `cut_off` or `unresponsive`, for two election timeouts",
+        "a missing server is back; after `cut_off` or `unresponsive`, for at least two election timeouts",
         "{server} is back after {seconds}",
         "good",
     ),
