@@ -48,8 +48,11 @@ def return_ns(absence: Absence, facts: ClusterFacts) -> int:
     A host that sends again is still missing if the next retransmission does not reach it. If the process was running
     all along, it follows its leader again only if it has stopped requesting votes.
     """
-    if absence.reached is None and (absence.kind == "gone" or _had_timeouts(absence, facts)):
-        return thresholds.BACKOFF_NS + thresholds.BLOCKED_NS  # until the next attempt, and until that has failed
+    retry_ns = thresholds.BACKOFF_NS + thresholds.BLOCKED_NS  # until the next attempt, and until that has failed
+    if absence.kind == "gone" and absence.reached is None:
+        return retry_ns
+    if _had_timeouts(absence, facts):
+        return max(retry_ns, facts.timing.campaign_ns)
     is_doubtful = absence.kind in ("cut_off", "unresponsive") or _may_share_source(absence.server, facts)
     return facts.timing.campaign_ns if is_doubtful else 0
 
@@ -81,7 +84,7 @@ def finding_ns(finding: Finding, facts: ClusterFacts) -> int:
 
 
 def _had_timeouts(absence: Absence, facts: ClusterFacts) -> bool:
-    """Whether connection attempts to an unresponsive server timed out. Later timeouts are reported late."""
+    """Whether SYNs to an unresponsive server went unanswered during its absence, which has since ended."""
     if absence.kind != "unresponsive" or absence.ended is None:
         return False
     own = (lost for lost in facts.unreached if (lost.receiver, lost.kind) == (absence.server, "unanswered"))

@@ -1,7 +1,13 @@
 """On real clusters, no command drops a fault, or claims more about its end than the capture shows."""
 
+from types import SimpleNamespace
+
 import pytest
 
+from raft_dissect.cluster.facts import Absence, Unreached
+from raft_dissect.cluster.timing import timing
+from raft_dissect.diagnosis.confirmation import return_ns
+from raft_dissect.values import Place
 from tests.drills.stored import diagnosed
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
@@ -145,3 +151,18 @@ def test_a_keep_alive_that_follows_a_retransmission_does_not_end_a_partition():
     printed = run("events", str(TEST_DATA / "services" / "keep-alive-in-partition.pcapng.xz")).out
     assert "warning: Network partition" in printed
     assert "resolved: Network partition" not in printed
+
+
+def test_one_packet_does_not_bring_back_a_server_to_which_connections_keep_timing_out():
+    """Server 3 is partitioned from this stand-by throughout. One of its segments arrives after 11 s."""
+    assert "server_back" not in [record["event"] for record in diagnosed(37238, "at2.wire.late").events]
+
+
+@pytest.mark.parametrize(("election_timeout_seconds", "wait_seconds"), [(3, 17), (30, 61)])
+def test_a_return_after_timeouts_awaits_both_tcp_and_two_election_timeouts(election_timeout_seconds, wait_seconds):
+    """TCP retries within 14 s, and has failed 3 s later. A candidate requests votes within two timeouts and 1 s."""
+    begun, ended = Place(0, 1), Place(10**10, 2)
+    lost = Unreached("a", "b", "unanswered", "b:9000", 3, begun, begun, None, False, None, None, None, None)
+    facts = SimpleNamespace(unreached=[lost], timing=timing(election_timeout_seconds))
+    absence = Absence("b", "unresponsive", begun, begun, ended, None, "silence", None, ())
+    assert return_ns(absence, facts) == wait_seconds * 10**9
