@@ -57,7 +57,10 @@ def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _least_ns(catch_up: CatchUp, facts: ClusterFacts) -> int:
-    """After one rejection, the leader may just await its next heartbeat. A busy cluster does not show that interval."""
+    """Return how long a catch-up must take to be reported.
+
+    After a single rejection, the leader may just await its next heartbeat, whose interval a busy cluster hides.
+    """
     pause_ns = timing(facts.election_timeout_bounds[1] or SLOWEST).pause_ns
     return _CATCH_UP_NS if catch_up.rejections > 1 else max(_CATCH_UP_NS, pause_ns)
 

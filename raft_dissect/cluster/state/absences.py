@@ -300,7 +300,7 @@ def _is_seen_by_non_voter(gap: SilentPeriod, outage: Outage, facts: ClusterFacts
 
 
 def _may_not_vote(name: ServerName, members: Quorum, facts: ClusterFacts) -> bool:
-    """With unknown roles, that is any member that has neither led nor requested votes, while another one leads."""
+    """Whether a server is a known non-voter. Under a leader with unknown roles, whether it never led or campaigned."""
     if members.is_known or facts.current_leader is None:
         return name in members.others
     return name not in {found.leader for found in facts.leaders} | {found.candidate for found in facts.elections}
