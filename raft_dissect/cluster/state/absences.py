@@ -190,9 +190,17 @@ def _is_long_enough(absence: Absence, facts: ClusterFacts, end: Place) -> bool:
     if absence.kind == "hung" and absence.ended and absence.begun == absence.place:  # it begins with a request
         least_ns = min(least_ns, thresholds.UNANSWERED_NS)
     length_ns = (absence.ended or end).time_ns - absence.begun.time_ns
+    if thresholds.BLOCKED_NS <= length_ns < least_ns and _kept_failing(absence, facts):
+        return True
     if thresholds.RETRY_NS <= length_ns < least_ns:  # slow timers delay the requests, but not the responses
         return any((silence.follower, silence.place) == (absence.server, absence.place) for silence in facts.silences)
     return absence.evidence == "exited" or length_ns >= least_ns
+
+
+def _kept_failing(absence: Absence, facts: ClusterFacts) -> bool:
+    """Whether an absence began with repeated failures to connect, whose pace does not depend on Raft's timers."""
+    own = (lost for lost in facts.unreached if (lost.receiver, lost.place) == (absence.server, absence.place))
+    return any(lost.kind == "unreachable" and lost.times >= thresholds.MIN_REFUSALS for lost in own)
 
 
 def is_hang_of_replaced_leader(absence: Absence, facts: ClusterFacts) -> bool:
