@@ -162,3 +162,19 @@ def test_a_non_voter_does_not_take_a_firewalled_former_leader_for_a_vanished_hos
     """Server 6 requests votes, but not from server 3. Its host responds to ARP."""
     kinds = [finding["kind"] for finding in diagnosed(55448, "at3.wire.late").alarms]
     assert kinds == ["stale_clients", "server_unresponsive"]
+
+
+def test_a_reconnection_of_the_leader_does_not_pass_for_its_response_to_a_vote_request():
+    """Server 3 loses large packets. The leader reconnects a second after one of its unanswered requests."""
+    (finding,) = diagnosed(56001, "at1.process.late").alarms
+    assert (finding["kind"], finding["ended"]) == ("server_unresponsive", None)
+
+
+def test_failed_connection_attempts_stay_reported_once_the_timers_turn_out_to_be_slow():
+    """Server 1 has no routes for the first 3 s of the capture. The election timeout is 30 s."""
+    assert [finding["kind"] for finding in diagnosed(55603, "at1.process.late").alarms] == ["peers_down"]
+
+
+def test_a_connection_from_the_new_address_of_a_moved_server_does_not_end_its_outage():
+    """The leader keeps connecting to the old address."""
+    assert [finding["kind"] for finding in diagnosed(55605, "at2.process+wire.late").alarms if finding["ended"]] == []

@@ -187,7 +187,7 @@ class Observers:
         if episode.ended is None or not left:
             return episode
         # A traced leader writes its responses to the vacant address, which reaches nobody.
-        is_vacant = any(found.is_proven and found.new_host for found in left)
+        is_vacant = any(found.is_proven for found in left) and any(found.new_host for found in left)
         is_reached = evidence.reached(name).first_from(episode.ended.time_ns - thresholds.TOGETHER_NS)
         return episode if is_reached and not is_vacant else episode._replace(ended=None)
 
