@@ -10,7 +10,7 @@ from raft_dissect.cluster.state.hosts import voters_of
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
-from raft_dissect.cluster.thresholds import FAILING_NS, WRITING_NS
+from raft_dissect.cluster.thresholds import FAILING_NS, MIN_REFUSALS, RECENT_NS, WRITING_NS
 from raft_dissect.diagnosis.client_doubts import impact_on_clients, own_statements, stalled_clients
 from raft_dissect.diagnosis.doubts import (
     broken_connection,
@@ -26,7 +26,7 @@ from raft_dissect.diagnosis.kinds import KINDS, affected, is_ongoing, rank
 from raft_dissect.diagnosis.load import burdens
 from raft_dissect.diagnosis.next_step import capture_at, clues, is_stuck, just_back, next_steps, remarks, slow_path
 from raft_dissect.diagnosis.upgrades import unaccounted_members
-from raft_dissect.diagnosis.words import server, servers
+from raft_dissect.diagnosis.words import first_few, server, servers
 from raft_dissect.results.leaderless import (
     LEADER_UNKNOWN,
     ignored_requests,
@@ -47,7 +47,7 @@ from raft_dissect.util.units import counted, duration
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
 
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, Leadership, ServerName
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, Leadership, ServerName, Unreached
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.state.health import Health, HealthState
     from raft_dissect.cluster.state.quorum import Quorum
@@ -108,7 +108,7 @@ def conditions(report: Report, ports: Collection[int] = (), least: int = USUAL_V
         condition(facts, [finding for finding in report.root_causes if finding.cluster == number], ports, least)
         for number, facts in enumerate(report.all_clusters)
     ]
-    return tuple(found) or (_without_cluster(report.capture),)
+    return tuple(found) or (_without_cluster(report.capture, report.unreached),)
 
 
 def condition(
@@ -193,7 +193,7 @@ def _confirmed(facts: ClusterFacts, ports: Collection[int]) -> ClusterFacts:
     return settled(facts._replace(confirmed=True), [Leaderless(gap.first, gap.last, begins=True)])
 
 
-def _without_cluster(capture: CaptureFacts) -> Condition:
+def _without_cluster(capture: CaptureFacts, failures: Sequence[Unreached]) -> Condition:
     if capture.tls_ports:
         reason, step = "the capture has TLS traffic, but none resembles Raft", "capture for longer, or use --process"
     elif capture.wrappers:
@@ -201,7 +201,16 @@ def _without_cluster(capture: CaptureFacts) -> Condition:
     else:
         reason = f"no Raft traffic in {counted(capture.packets, 'packet')}"
         step = "capture on an interface that carries the servers' traffic"
+        if vacant := _vacant_neighbours(failures, capture.last_ns or 0):
+            reason += f", and ARP requests or neighbour solicitations for {first_few(vacant)} get no reply"
+            step = f"check the hosts of any members at those addresses; otherwise {step}"
     return Condition("unknown", None, reason=reason, next_step=step)
+
+
+def _vacant_neighbours(failures: Sequence[Unreached], end_ns: int) -> list[str]:
+    """Return the addresses that a host still keeps requesting. A member whose peers are gone sends nothing else."""
+    current = (lost for lost in failures if lost.kind == "unresolved" and end_ns - lost.last.time_ns <= RECENT_NS)
+    return sorted({lost.address for lost in current if lost.times > MIN_REFUSALS})
 
 
 def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> Condition:

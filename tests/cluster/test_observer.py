@@ -63,6 +63,12 @@ def test_with_a_member_list_unanswered_arp_requests_show_the_lost_peers(tmp_path
     assert [round(gap.seconds) for gap in report.all_clusters[0].leader_unknown] == [32]
 
 
+def test_without_a_member_list_health_names_the_addresses_that_answer_no_arp_request():
+    line = run("health", str(OBSERVER / "only-arp.wire.pcap.xz")).out
+    assert line.startswith("unknown:")
+    assert "for 10.77.0.2 and 10.77.0.3 get no reply" in " ".join(line.split())
+
+
 def test_retransmissions_to_the_ports_of_clients_do_not_form_further_clusters():
     """10.77.0.3 was partitioned from both its peers just before the capture."""
     report = analyze(OBSERVER / "partition-late.wire.pcap.xz")
