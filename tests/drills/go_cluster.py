@@ -56,7 +56,7 @@ class GoDrillCluster(Rig[_Node]):
 
     def __init__(self, plan: Plan, situation: Situation) -> None:
         super().__init__(switched=situation.is_switched, addressing=plan.surroundings.addressing)
-        self.network.tuning = plan.surroundings.tuning
+        self.network.tuning, self.network.paths = plan.surroundings.tuning, plan.surroundings.paths
         self._plan = plan
         self._situation = situation
 

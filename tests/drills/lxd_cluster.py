@@ -97,7 +97,7 @@ def lxd_cluster(plan: Plan, situation: Situation) -> Iterator[LxdDrillCluster]:
     """An idle cluster gets no writes from here: the leader's own heartbeats write every ten seconds."""
     product = IncusCluster if plan.product == "incus" else LxdCluster
     daemons = product(plan.join_order, plan.surroundings.addressing)
-    daemons.network.tuning = plan.surroundings.tuning
+    daemons.network.tuning, daemons.network.paths = plan.surroundings.tuning, plan.surroundings.paths
     with daemons, situation.cleanup:
         cluster, finished = LxdDrillCluster(daemons), threading.Event()
         situation.cluster = cluster

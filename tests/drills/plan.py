@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, TypeVar
 from tests.drills.situations import SITUATIONS
 from tests.drills.truth import Surroundings
 from tests.support.rig import tuning
+from tests.support.rig.switch import PATHS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -189,6 +190,13 @@ def in_subnets(plan: Plan) -> Plan:
 def tuned(plan: Plan) -> Plan:
     """Give the hosts unusual kernel settings, regardless of the fault."""
     return replace(plan, surroundings=replace(plan.surroundings, tuning=tuning.drawn(plan.seed)))
+
+
+def far_apart(plan: Plan) -> Plan:
+    """Give the network latency, reordering or slight loss. Situations and routers need a bridge, and keep it."""
+    if plan.routing or plan.scenario in SITUATIONS or plan.surroundings.addressing.startswith(("subnets", "cloud")):
+        return plan
+    return replace(plan, surroundings=replace(plan.surroundings, paths=_deal(tuple(PATHS), plan.seed)))
 
 
 def _fewest_members(plan: Plan) -> int:

@@ -32,6 +32,8 @@ class Surroundings:
     """Time from the first fault to the start of the late views."""
     tuning: str = ""
     """The names of the hosts' unusual kernel settings, separated by spaces."""
+    paths: str = ""
+    """The name of the network between the hosts, as in `tests/support/rig/switch.py`; empty for a bridge."""
 
     @property
     def heartbeat_seconds(self) -> float:

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from tests.support.rig.capturing import Capture
 from tests.support.rig.needs import has_iptables
-from tests.support.rig.switch import Switch
+from tests.support.rig.switch import PATHS, Switch
 from tests.support.rig.tuning import settings
 
 if TYPE_CHECKING:
@@ -71,6 +71,8 @@ class Network:
         """The switch that joins the hosts; None if a bridge does."""
         self.tuning = ""
         """The names of the kernel settings for the hosts that are added from now on, separated by spaces."""
+        self.paths = ""
+        """The name of one of `PATHS`, which needs a switch. Set it before the `with` block."""
         self._switched = switched
         self._seed = seed
         self._hosts: list[int] = []
@@ -81,8 +83,8 @@ class Network:
     def __enter__(self) -> Network:
         with ExitStack() as undo:
             self._make(self.hub, undo)
-            if self._switched:
-                self.switch = undo.enter_context(Switch(self.command(0), self._seed))
+            if self._switched or self.paths:
+                self.switch = undo.enter_context(Switch(self.command(0), self._seed, PATHS.get(self.paths)))
             else:
                 self._make_bridges()
             if self._is_router_silent:
@@ -221,15 +223,19 @@ class Network:
         elif how == "bridge" or (not how and self.switch is None and not has_iptables()):
             self._ip(self.hub, [line for host in group for line in self._joined(self.port(host), ASIDE)])
         else:
+            cut = self._drop if how == "drop" else self.cut
             for one, other in itertools.product(group, others):
-                self.cut(one, other)
-                self.cut(other, one)
+                cut(one, other)
+                cut(other, one)
 
     def cut(self, source: int, destination: int) -> None:
         """Drop all packets from one host to another, in this direction only."""
-        if self.switch is not None:
+        if self.switch is None:
+            self._drop(source, destination)
+        else:
             self.switch.set(source, destination, cut=True)
-            return
+
+    def _drop(self, source: int, destination: int) -> None:
         for version, program in ((4, "iptables"), (6, "ip6tables")):
             self._run(destination, program, "-A", "INPUT", "-s", self.ip(source, version), "-j", "DROP")
         if self.version == 6:  # neighbour discovery passes, as ARP does
@@ -261,8 +267,6 @@ class Network:
         """Undo all partitions, cuts and rules of firewalls."""
         if self.switch is not None:
             self.switch.heal()
-            self._ip(self.hub, [f"link set {self.port(host)} up" for host in self._hosts])
-            return
         joined = [host for host in self._hosts if host not in self._routers]
         lines = [line for host in joined for line in self._joined(self.port(host), self._bridge(host))]
         self._ip(self.hub, lines + [f"link set {self.port(host)} up" for host in joined])

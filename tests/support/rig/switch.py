@@ -44,13 +44,24 @@ class Rule(NamedTuple):
     """Whether everything is lost."""
 
 
+PATHS = {
+    "site": Rule(delay=0.0005),
+    "zones": Rule(delay=0.002, loss=0.0005),
+    "multipath": Rule(delay=0.002, jitter=0.002),
+    "internet": Rule(delay=0.008, loss=0.003),
+    "regions": Rule(delay=0.02),
+}
+"""Networks in working order. Unlike a bridge, they have latency, and some reorder or lose a few packets."""
+
+
 class Switch:
     """The forwarding process, and its commands."""
 
-    def __init__(self, command: Sequence[str], seed: int) -> None:
-        """`command` is a prefix that runs the program in the namespace of its ports."""
+    def __init__(self, command: Sequence[str], seed: int, usual: Rule | None = None) -> None:
+        """`command` is a prefix that runs the program in the namespace of its ports. `usual` holds without a fault."""
         self._command = command
         self._seed = seed
+        self._usual = (usual or Rule())._asdict()
 
     def __enter__(self) -> Switch:
         self._process = subprocess.Popen(
@@ -75,7 +86,7 @@ class Switch:
 
     def add_port(self, host: int, interface: str, mac: str) -> None:
         """Connect a host, which has this hardware address."""
-        self._do("port", host=host, interface=interface, mac=mac)
+        self._do("port", host=host, interface=interface, mac=mac, rule=self._usual)
 
     def set(self, source: int, destination: int, **rule: float | bool) -> None:
         """Set the faults from one host to another, as fields of `Rule`. Omitted fields get their defaults."""
@@ -86,8 +97,8 @@ class Switch:
         self._do("set_all", rule=rule)
 
     def heal(self) -> None:
-        """From now on, forward everything at once and in order."""
-        self._do("heal")
+        """Return to the usual rule in all directions."""
+        self.set_all(**self._usual)
 
     def statistics(self, source: int, destination: int) -> dict[str, int]:
         """How many packets were `taken` from one host for another, `forwarded`, `lost`, `delayed` and `reordered`."""
@@ -113,9 +124,9 @@ class _Port(NamedTuple):
 class _Direction:
     """The traffic from one port to another."""
 
-    def __init__(self, source: _Port, destination: _Port, seed: int) -> None:
+    def __init__(self, source: _Port, destination: _Port, seed: int, rule: Rule) -> None:
         self.destination = destination
-        self.rule = Rule()
+        self.rule = rule
         self.chances = random.Random(f"{seed} {source.host} {destination.host}")
         self.counts = dict.fromkeys(("taken", "forwarded", "lost", "delayed", "reordered"), 0)
         self.held: bytes | None = None
@@ -169,15 +180,15 @@ class _Forwarder:
             print(json.dumps(answer), flush=True)
         return bool(data)
 
-    def do_port(self, host: int, interface: str, mac: str) -> None:
+    def do_port(self, host: int, interface: str, mac: str, rule: dict[str, Any]) -> None:
         opened = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ALL_PROTOCOLS))
         opened.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, BUFFER_BYTES)
         opened.bind((interface, ALL_PROTOCOLS))
         opened.setblocking(False)
         port = _Port(host, opened, bytes.fromhex(mac.replace(":", "")))
         for other in self._ports:
-            self._directions[host, other.host] = _Direction(port, other, self._seed)
-            self._directions[other.host, host] = _Direction(other, port, self._seed)
+            self._directions[host, other.host] = _Direction(port, other, self._seed, Rule(**rule))
+            self._directions[other.host, host] = _Direction(other, port, self._seed, Rule(**rule))
         self._ports.append(port)
         self._selector.register(opened, selectors.EVENT_READ, port)
 
@@ -187,9 +198,6 @@ class _Forwarder:
     def do_set_all(self, rule: dict[str, Any]) -> None:
         for direction in self._directions.values():
             direction.rule = Rule(**rule)
-
-    def do_heal(self) -> None:
-        self.do_set_all({})
 
     def do_statistics(self, source: int, destination: int) -> dict[str, int]:
         return self._directions[source, destination].counts
