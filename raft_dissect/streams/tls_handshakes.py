@@ -37,6 +37,7 @@ class Handshake:
     __slots__ = (
         "_certificate_ns",
         "_certificate_size",
+        "_has_hole",
         "_is_encrypted",
         "_messages",
         "_observations",
@@ -52,6 +53,8 @@ class Handshake:
         self._is_encrypted = {True: False, False: False}
         self._certificate_ns = self._certificate_size = 0
         """When a TLS 1.3 client sent its Certificate message, and the size of that record."""
+        self._has_hole = False
+        """Whether the records that prove success may be hidden, so that an encrypted alert may be `close_notify`."""
 
     def record(self, by_client: bool, kind: int, size: int, body: bytes, place: Place) -> None:
         """Process the next record of either side. `body` is the captured part of a plaintext record."""
@@ -69,9 +72,15 @@ class Handshake:
             if by_client and offers_http2(self._messages[by_client]):
                 self._end(None)
 
+    def note_hole(self, by_client: bool) -> None:
+        """Record that lost or reordered segments have hidden records of one side."""
+        self._has_hole |= by_client or bool(self._certificate_ns)
+
     def _encrypted(self, by_client: bool, size: int, place: Place) -> None:
         """Classify an encrypted TLS 1.3 record by its size: no other record is as short as an alert."""
-        if not self._certificate_ns:
+        if self._has_hole and size == ENCRYPTED_ALERT:
+            self._end(None)
+        elif not self._certificate_ns:
             if by_client and size == ENCRYPTED_ALERT:
                 self._end(self._abort(by_client, place))
             elif by_client and size in _FINISHED:

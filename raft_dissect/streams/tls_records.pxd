@@ -21,6 +21,8 @@ cdef class RecordFollower:
     cdef bint _by_client
     cdef object _connection
     cdef bytes _header
+    cdef long long _hidden
+    cdef long long _hole_end
     cdef bint _is_turn
     cdef bint _is_unframed
     cdef int _kind
@@ -46,7 +48,14 @@ cdef class RecordFollower:
     @cython.locals(kind=int)
     cdef _complete(self, object place)
 
-    cdef _skip(self, long long missing)
+    cdef _add(self, Py_ssize_t size, object place, bint is_turn, bint is_of_handshake)
+
+    cdef _skip(self, long long missing, bint is_turn)
+
+    @cython.locals(header=bytes, size=Py_ssize_t)
+    cdef _take_late(
+        self, long long position, Py_ssize_t length, bytes data, Py_ssize_t start, Py_ssize_t stop, object place,
+    )
 
     cdef Py_ssize_t _unframed(self, Py_ssize_t at, Py_ssize_t stop, Py_ssize_t end) except -1
 

@@ -61,6 +61,8 @@ class RecordFollower:
         "_by_client",
         "_connection",
         "_header",
+        "_hidden",
+        "_hole_end",
         "_is_turn",
         "_is_unframed",
         "_kind",
@@ -83,6 +85,8 @@ class RecordFollower:
         self._next = _UNKNOWN
         self._header = b""
         """The start of a header that continues in the next segment."""
+        self._hidden = self._hole_end = _UNKNOWN
+        """The position of the next header in the latest holes, and their end. Late segments may still show it."""
         self._kind, self._size, self._is_turn = _NO_RECORD, 0, False
         """The current record's content type and size, and whether it followed a pause."""
         self._is_unframed = False
@@ -101,19 +105,19 @@ class RecordFollower:
 
         Return whether it is one of the `ExpectedHeartbeats`.
         """
-        at, end = start, start + length
+        at, end, is_turn = start, start + length, time_ns - self._last_ns >= _TURN_NS
         if self._next != _UNKNOWN:
             if position + length <= self._next:
+                self._take_late(position, length, data, start, stop, _new_tuple(Place, (time_ns, frame, file)))
                 return False
             if position > self._next:
-                self._skip(position - self._next)
+                self._skip(position - self._next, is_turn)
             else:
                 at += self._next - position
         is_heartbeat = length == _HEADER + self._size and self._size <= _HEARTBEAT_RECORD and not self._remaining
         is_expected = is_heartbeat and self._activity.is_expected
         if self._senders and not is_expected:
             self._connection.observations.heartbeats.only_heartbeats = False
-        is_turn = time_ns - self._last_ns >= _TURN_NS
         self._next, self._last_ns = position + length, time_ns
         completed, was_unframed, self._is_unframed = start, self._is_unframed, False
         while at < end:
@@ -149,19 +153,46 @@ class RecordFollower:
             if not handshake.is_open:
                 connection.handshake = None
         if kind == _APPLICATION_DATA:
-            self._records.append(_new_tuple(TlsRecord, (connection, self._by_client, self._size, place, self._is_turn)))
-            if self._size == _ENCRYPTED_ALERT:
-                connection.note_alert(End(place, self._by_client))
-            elif self._answered is not None and handshake is None:
-                self._answered.note(place[0], place[1], place[2])
+            self._add(self._size, place, self._is_turn, handshake is not None)
 
-    def _skip(self, missing: int) -> None:
+    def _add(self, size: int, place: Place, is_turn: bool, is_of_handshake: bool) -> None:
+        self._records.append(_new_tuple(TlsRecord, (self._connection, self._by_client, size, place, is_turn)))
+        if size == _ENCRYPTED_ALERT:
+            self._connection.note_alert(End(place, self._by_client))
+        elif self._answered is not None and not is_of_handshake:
+            self._answered.note(place[0], place[1], place[2])
+
+    def _skip(self, missing: int, is_turn: bool) -> None:
         """Skip a hole. If the hole hides a header, resynchronize at the next header found."""
         self._header = self._body = b""
         if missing < self._remaining:
             self._remaining -= missing
-        else:
-            self._remaining, self._kind, self.chained = 0, _NO_RECORD, 0
+            return
+        if is_turn or self._hidden >= self._hole_end:  # the holes of one burst may hide a single header
+            self._hidden = self._next + self._remaining
+        self._hole_end = self._next + missing
+        self._remaining, self._kind, self.chained = 0, _NO_RECORD, 0
+        if self._connection.handshake is not None:
+            self._connection.handshake.note_hole(self._by_client)
+
+    def _take_late(self, position: int, length: int, data: bytes, start: int, stop: int, place: Place) -> None:
+        """Recover the records whose headers were in a hole, from a reordered or retransmitted segment."""
+        if stop - start < length:
+            return  # the bytes of truncated segments have been counted without their headers
+        while position <= self._hidden < self._hole_end and self._hidden - position + _HEADER <= length:
+            header = octets.part(data, start + self._hidden - position, _HEADER)
+            if not starts_record(header) or header[0] != _APPLICATION_DATA or self._connection.handshake is not None:
+                self._hole_end = _UNKNOWN
+                return
+            size = header[3] << 8 | header[4]
+            self._hidden += _HEADER + size
+            if self._hidden <= self._next:
+                self._add(size, place, False, False)
+            elif not self._remaining:
+                self._kind, self._size, self._is_turn = _APPLICATION_DATA, size, False
+                self._remaining = self._hidden - self._next
+            if self._hidden == self._next and self._by_client and self._connection.saturation is not None:
+                self._note_usage(length, place, True, None)
 
     def _unframed(self, at: int, stop: int, end: int) -> int:
         """Take the rest of a truncated segment for one record, so that its bytes count. Return where it begins."""

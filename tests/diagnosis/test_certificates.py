@@ -42,7 +42,7 @@ def success(version, protocols=()):
     return list(Exchange(version, None, protocols).handshake())
 
 
-def captured(path, *handshakes):
+def captured(path, *handshakes, swaps_last=False):
     """A healthy cluster of servers 1 to 3, and each second a handshake: client, server and flights."""
     timed = []
     for number, (client, server, flights) in enumerate(handshakes):
@@ -51,6 +51,7 @@ def captured(path, *handshakes):
         for side, data in flights:
             frames.append(connection.reply(sent[1], data, received=sent[0]) if side else connection.data(sent[0], data))
             sent[side] += len(data)
+        frames[-2:] = reversed(frames[-2:]) if swaps_last else frames[-2:]
         timed += [(1050 + 1000 * number, numbered(frame, 10 + index)) for index, frame in enumerate(frames)]
     path.write_bytes(pcap(*by_time([*beat(Script(), 0, 12_000, 2, 3).packets(), *sent_at(*timed)])))
     return path
@@ -76,6 +77,14 @@ def test_a_successful_handshake_ends_the_problem(tmp_path, version):
     file = captured(tmp_path / "c.pcap", *aborted, (1, 3, success(version)))
     assert severities(file) == ["warning"]
     assert health(file).state == "healthy"
+
+
+def test_a_close_notify_that_overtakes_the_clients_finished_aborts_no_handshake(tmp_path):
+    close_notify = b"\x17\x03\x03\x00\x13" + bytes(19)
+    flights = [*success(TLS_1_3)[:3], (0, close_notify)]
+    assert [side for side, _ in flights] == [0, 1, 0, 0]
+    file = captured(tmp_path / "c.pcap", *[(1, 3, flights), (3, 1, flights)] * 3, swaps_last=True)
+    assert (severities(file), health(file).state) == ([], "healthy")
 
 
 @pytest.mark.parametrize("client", [2, 50])
