@@ -36,5 +36,10 @@ def test_a_few_losses_are_counted_because_their_rate_would_be_a_guess():
     assert finding.summary.endswith("(7 times in 6.6 s)")
 
 
+def test_a_stray_loss_neither_backdates_nor_dilutes_a_lossy_period():
+    (finding,) = loss_findings([10, *range(500, 570, 10)])
+    assert finding.summary.endswith("(7 times in 6.6 s)")
+
+
 def test_one_loss_in_a_hundred_segments_is_ordinary():
     assert loss_findings(range(10, 1100, 100)) == []

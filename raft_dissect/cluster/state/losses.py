@@ -17,8 +17,9 @@ if TYPE_CHECKING:
     from raft_dissect.observed.observations import Loss
     from raft_dissect.values import Place
 
-_RECOVERED_SEGMENTS = 10 / thresholds.MIN_LOSS_RATE
-"""A lossy link delivers this many segments in a row with a probability of less than 0.005 %."""
+_IMPROBABLE = 10
+"""A link delivers this many times its mean number of segments per loss in a row with a probability below 0.005 %."""
+_RECOVERED_SEGMENTS = _IMPROBABLE / thresholds.MIN_LOSS_RATE
 _CONGESTION_LOSS_RATE = 0.05
 """TCP finds the capacity of a slow link by overflowing its queue, which loses up to about this fraction."""
 
@@ -46,12 +47,22 @@ def _runs(losses: Sequence[Loss]) -> list[list[Loss]]:
 
 
 def _lossy(sender: ServerName, receiver: ServerName, losses: Sequence[Loss], end: Place) -> LinkFault | None:
+    losses = _from_onset(losses)
     if (rate := loss_rate(losses, thresholds.MIN_LOSSES)) is None:
         return None
     first, last = losses[0].place, losses[-1].place
     span_ns = last.time_ns - first.time_ns
     is_over = end.time_ns - last.time_ns > max(thresholds.LOSSY_STALL_NS, 10 * span_ns // len(losses))
     return LinkFault(sender, receiver, "loss", first, last, last if is_over else None, len(losses), loss_rate=rate)
+
+
+def _from_onset(losses: Sequence[Loss]) -> Sequence[Loss]:
+    """Omit the first few losses if the link then delivered too much for its later rate. Any link has stray losses."""
+    for index in reversed(range(1, min(thresholds.MIN_LOSSES, len(losses)))):
+        rest = [losses[index]._replace(segments=0), *losses[index + 1 :]]
+        if losses[index].segments * (loss_rate(rest, thresholds.MIN_LOSSES) or 0) >= _IMPROBABLE:
+            return rest
+    return losses
 
 
 def _is_overflow(loss: LinkFault, facts: ClusterFacts) -> bool:
