@@ -50,7 +50,7 @@ cdef class RecordFollower:
 
     cdef _add(self, Py_ssize_t size, object place, bint is_turn, bint is_of_handshake)
 
-    cdef _skip(self, long long missing, bint is_turn)
+    cdef _skip(self, long long missing, bint is_turn, object place)
 
     @cython.locals(header=bytes, size=Py_ssize_t)
     cdef _take_late(

@@ -111,7 +111,7 @@ class RecordFollower:
                 self._take_late(position, length, data, start, stop, _new_tuple(Place, (time_ns, frame, file)))
                 return False
             if position > self._next:
-                self._skip(position - self._next, is_turn)
+                self._skip(position - self._next, is_turn, _new_tuple(Place, (time_ns, frame, file)))
             else:
                 at += self._next - position
         is_heartbeat = length == _HEADER + self._size and self._size <= _HEARTBEAT_RECORD and not self._remaining
@@ -162,12 +162,14 @@ class RecordFollower:
         elif self._answered is not None and not is_of_handshake:
             self._answered.note(place[0], place[1], place[2])
 
-    def _skip(self, missing: int, is_turn: bool) -> None:
+    def _skip(self, missing: int, is_turn: bool, place: Place) -> None:
         """Skip a hole. If the hole hides a header, resynchronize at the next header found."""
         self._header = self._body = b""
         if missing < self._remaining:
             self._remaining -= missing
             return
+        if self._kind == _APPLICATION_DATA and not is_turn and self._connection.handshake is None:
+            self._complete(place)  # its last segment has only been overtaken
         if is_turn or self._hidden >= self._hole_end:  # the holes of one burst may hide a single header
             self._hidden = self._next + self._remaining
         self._hole_end = self._next + missing

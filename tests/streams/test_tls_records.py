@@ -40,6 +40,12 @@ def test_entries_in_any_order_of_their_segments_count_once_and_show_no_backlog(o
     assert connection.saturation.last_ns == connection.saturation.first.time_ns
 
 
+def test_a_record_counts_although_the_next_one_overtakes_its_end():
+    full, rest = record(2000), record(100)
+    burst = [(0, full[:MSS]), (len(full), rest), (MSS, full[MSS:])]
+    assert followed([burst])[0] == [2000, 100]
+
+
 def test_heartbeats_that_arrive_only_when_retransmitted_count_once():
     heartbeat = record(80)
     late = len(heartbeat), 2 * heartbeat
