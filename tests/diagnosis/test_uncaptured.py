@@ -139,3 +139,13 @@ def test_drops_do_not_hide_a_stored_configuration_without_voters(tmp_path):
     poorer = rewriting.with_drops(blocks, START + 1000 * MILLISECOND, START + 10_000 * MILLISECOND)
     line = " ".join(run("health", str(rewriting.write(poorer, tmp_path / "drops.pcapng"))).out.split())
     assert "has a configuration without voters" in line
+
+
+def test_a_follower_does_not_lag_because_a_missing_request_holds_back_the_next_ones():
+    """Every entry is acknowledged at once. The requests after the gap are read only after their results."""
+    script = Script()
+    for index in range(1, 61):
+        script.at(200 * index).append(1, 2, 2, (2, index), command(2)).result(2, 1, 2, index + 1)
+    captured = [packet for packet in script.packets() if ms(packet.time_ns) != 200 * 55]
+    (pair,) = analyze(captured).clusters[0].replication
+    assert pair.behind is None

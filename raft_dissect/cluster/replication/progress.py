@@ -358,6 +358,8 @@ class Progress:
                 self.answered += 1
                 if result[1] >= request.end:
                     self._has(request)
+                    if request.term == self.term == self.log.term:
+                        self.match = max(self.match, request.end)
                 self._early.remove(result)
                 return
 
