@@ -514,3 +514,17 @@ def test_a_refusing_server_is_down_although_other_servers_on_its_host_keep_sendi
     script = Script().listen(3, 2, 9002).append(1, 3, 2, (1, 1), voters)
     found = missing(facts(without_server_2(script, 100, 9000), *refused(*range(1000, 9000, 1000))))
     assert [kind for _, kind, *_ in found] == ["down"]
+
+
+def test_two_connections_that_recover_in_the_same_round_trip_show_no_firewall():
+    """The host is unplugged from 3 s to 10.2 s, and TCP retransmits next at 15.6 s. The round-trip time is 5 ms."""
+    other = Connection(Address("10.0.0.1", 50001), Address("10.0.0.2", 9001))
+    timed = [(10_200, TO_SERVER_2.ack(0))]
+    for delay, connection in enumerate((TO_SERVER_2, other)):
+        segment = connection.data(0, bytes(100))
+        timed += [(100, frame) for frame in connection.opening()]
+        timed += [(3000 + wait + delay, numbered(segment, 10 + number)) for number, wait in enumerate(RETRIES)]
+        timed += [(3000 + RETRIES[-1] + 5, connection.ack(100))]
+    script = beat(without_server_2(beat(Script(), 0, 3000, 2, 3), 3000, 15_700), 15_700, 20_000, 2, 3)
+    found = facts(script, *timed)
+    assert (found.link_faults, [absence.kind for absence in found.absences]) == ((), ["gone"])

@@ -119,7 +119,7 @@ class Unreached(NamedTuple):
     elsewhere: bool = False
     """Whether the receiver had already advertised a different listening address."""
     previous: Place | None = None
-    """The latest reported attempt before `last`; None if there was none."""
+    """The latest reported attempt that was no longer in flight at `last`; None if there was none."""
     captured: int = 0
     """The attempts that packets show."""
     traced: int = 0

@@ -137,7 +137,9 @@ class Reachability:
             size = old.size if old.size == 0 else new.size
             # An abandoned attempt is reported late, after newer ones.
             joined = new._replace(place=min(old.place, new.place), last=max(old.last, new.last))
-            earlier = (place for place in (old.previous, old.last, new.place) if place and place < joined.last)
+            # Several connections can retransmit at once, and then all their segments are still in flight.
+            until_ns = joined.last.time_ns - _ALIVE_NS
+            earlier = (place for place in (old.previous, old.last, new.place) if place and place.time_ns < until_ns)
             previous = max(earlier, default=None)
             joined = joined._replace(alive=old.alive or new.alive, heard=old.heard, size=size, previous=previous)
             error = new if new.by else old  # a system call does not show the ICMP error
