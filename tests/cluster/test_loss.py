@@ -41,5 +41,9 @@ def test_a_stray_loss_neither_backdates_nor_dilutes_a_lossy_period():
     assert finding.summary.endswith("(7 times in 6.6 s)")
 
 
+def test_five_losses_that_only_just_reach_the_threshold_may_be_chance():
+    assert loss_findings(range(10, 200, 45)) == []
+
+
 def test_one_loss_in_a_hundred_segments_is_ordinary():
     assert loss_findings(range(10, 1100, 100)) == []

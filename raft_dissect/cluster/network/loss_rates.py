@@ -31,7 +31,9 @@ def loss_rate(losses: Sequence[Loss], least_seconds: int) -> float | None:
     """
     measured = [loss.segments for loss in losses if loss.segments]
     rate = len(measured) / max(sum(measured), 1)
-    return rate if _is_lossy(rate, (loss.place for loss in losses), least_seconds) else None
+    # The rate of a few gaps is biased upwards. The unbiased estimate counts one gap less, and needs two of them.
+    unbiased = rate * (1 - 1 / max(len(measured), 2))
+    return rate if _is_lossy(unbiased, (loss.place for loss in losses), least_seconds) else None
 
 
 def retransmitted(paths: Sequence[PathFact], period_ns: range) -> list[Place]:
