@@ -38,6 +38,8 @@ MAX_MARKS = 10_000
 MIN_IDLE_NS, MAX_IDLE_NS = 1_000_000_000, 10_000_000_000
 """Keep-alives are examined in this period after a connection's last data. go-dqlite and LXD send one every 3 s."""
 _MAX_REPORTS = 1000
+_MAX_RECENT = 16
+"""A route has at most this many losses within one round trip."""
 _HANDSHAKE_TIMEOUT_NS = 900_000_000
 """If the client abandons a handshake sooner than this, the missing response is not evidence of a server fault."""
 _LATE_NS = 5_000_000_000
@@ -402,6 +404,10 @@ class Connections:
     def lost(self, loss: Loss) -> None:
         """Record a lost segment."""
         self.losses = _appended(self.losses, loss)
+
+    def retract(self, loss: Loss) -> None:
+        """Forget a recent loss that has turned out to be a late ACK."""
+        self.losses[-_MAX_RECENT:] = [other for other in self.losses[-_MAX_RECENT:] if other is not loss]
 
     def aborted(self, abort: Abort) -> None:
         """Record an aborted TLS handshake."""

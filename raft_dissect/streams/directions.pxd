@@ -49,6 +49,7 @@ cdef class Direction:
     cdef public RecordFollower records
     cdef public long long first_position
     cdef public long long segments_at_loss
+    cdef public object last_loss
     cdef public bytes key
     cdef public unsigned long long hosts
     cdef public unsigned long long ports

@@ -13,6 +13,7 @@ from raft_dissect.values.messages import Place
 
 if TYPE_CHECKING:
     from raft_dissect.observed.client_activity import Session
+    from raft_dissect.observed.observations import Loss
     from raft_dissect.streams.client_sides import ClientSide
     from raft_dissect.streams.connections import Connection
     from raft_dissect.streams.framing import Framer
@@ -163,6 +164,7 @@ class Direction:
         "key",
         "last_file",
         "last_frame",
+        "last_loss",
         "last_ns",
         "limited",
         "may_reorder",
@@ -213,6 +215,8 @@ class Direction:
         self.first_position = 0
         """Position of the first payload that was captured."""
         self.segments_at_loss = 0
+        self.last_loss: tuple[int, Loss, int] | None = None
+        """The position and the record of the latest lost segment, and `segments_at_loss` before it."""
         self.fast_mode = NOTHING
         """Which segments of this direction the fast path may process."""
         self.may_reorder = False

@@ -13,7 +13,7 @@ from raft_dissect.values.messages cimport Message
 
 cdef bint COMPILED
 cdef int _NOTHING, _NO_DATA, _IN_ORDER, _IGNORED, _MESSAGES, _PAYLOAD, _OTHER, _CLIENT, _PLAIN_IPV4, _TCP, _CONTROL, _SYN, _ACK
-cdef int _STAMPED_WORDS, _WORDS_WITH_SACK, _SERVERS
+cdef int _STAMPED_WORDS, _WORDS_WITH_SACK, _SACK, _THIRD_OPTION, _SERVERS
 cdef Py_ssize_t _TYPE_AT
 cdef long long _STAMP_OPTION, _NO_STAMP
 cdef long long _UNKNOWN, _MASK, _HALF, _ALWAYS_ZERO, _FAR, _MIN_IDLE_NS, _MAX_IDLE_NS

@@ -71,6 +71,8 @@ _STAMP = struct.Struct(">II").unpack_from
 _STAMPED_WORDS = 8 << 4
 _WORDS_WITH_SACK = 11 << 4
 """Size in words of a TCP header with timestamps and one SACK block, which the slow path must handle."""
+_SACK, _THIRD_OPTION = 5, 22
+"""The kind of the SACK option, and its offset in a header that has no other option: Linux puts two NOPs before it."""
 _STAMP_OPTION = 0x0101080A
 """The start of a timestamps option that is the only option, as in `Segment.stamp`."""
 
@@ -280,6 +282,7 @@ class FastPath:
                 or flags & _CONTROL != direction.usual_flags
                 or not window
                 or words >= _WORDS_WITH_SACK
+                or (words >= _STAMPED_WORDS and data[transport + _THIRD_OPTION] == _SACK)  # without timestamps
             ):
                 slow(index)
                 continue

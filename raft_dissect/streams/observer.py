@@ -131,13 +131,22 @@ class Observer:
         if observed is not None and direction.activity is observed.sent and size >= _LARGE_BYTES and were_small:
             self._route(observed).mark("selective", place)
 
-    def lost(self, direction: Direction, place: Place) -> None:
-        """Record that a segment of this direction arrived only after a retransmission."""
+    def lost(self, direction: Direction, position: int, place: Place) -> None:
+        """Record that the segment at a position arrived only after a retransmission."""
         observed, segments = direction.stream.observed, direction.stream.segments
         if observed is not None:
             since = segments - direction.segments_at_loss if direction.segments_at_loss else 0
-            self._route(observed).lost(Loss(place, direction.activity is observed.sent, since))
-            direction.segments_at_loss = segments
+            loss = Loss(place, direction.activity is observed.sent, since)
+            self._route(observed).lost(loss)
+            direction.last_loss, direction.segments_at_loss = (position, loss, direction.segments_at_loss), segments
+            self.observations.changes += 1
+
+    def duplicated(self, direction: Direction, sequence: int) -> None:
+        """Retract the latest loss if its segment has arrived twice. That report follows the ACK by a round trip."""
+        observed, last = direction.stream.observed, direction.last_loss
+        if observed is not None and last is not None and direction.reassembly.position(sequence) == last[0]:
+            self._route(observed).retract(last[1])
+            direction.last_loss, direction.segments_at_loss = None, last[2]
             self.observations.changes += 1
 
     def uncaptured(self, direction: Direction, before: Place, after: Place) -> None:

@@ -138,11 +138,13 @@ class Transport:
                 direction.give_up_timing()  # the first ACK may be missing from the capture, like its data
             else:
                 direction.end_timing(place.time_ns)
+        if direction.last_loss is not None and segment.reports_duplicate:
+            self._observer.duplicated(direction, segment.sack or 0)
         waits = direction.unacknowledged
         if waits is not None and waits.is_ended_by(acknowledgement, place.time_ns):
             direction.unacknowledged = None
             if waits.times > 1 and not _was_spurious(waits, segment):
-                self._observer.lost(direction, waits.since)
+                self._observer.lost(direction, waits.begin, waits.since)
             if waits.is_reported:
                 back = direction.peer.host.back
                 self._events.append(

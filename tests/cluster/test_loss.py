@@ -1,17 +1,29 @@
 """Periods of packet loss, on a client connection between two members."""
 
+from io import BytesIO
+
 import pytest
 
 from raft_dissect import analyze
 from tests.support.build import tcp_fields
+from tests.support.build.capture_files import pcap
 from tests.support.build.heartbeats import beat
-from tests.support.build.packets import Address, Connection
+from tests.support.build.packets import ACK, Address, Connection, ethernet, ipv4, tcp
 from tests.support.build.scripts import Script
 from tests.support.build.transformations import by_time
 
 
-def loss_findings(lost):
-    """Of 1,100 segments, those with the numbers in `lost` arrive only when they are retransmitted."""
+def duplicate_report(connection, first, end):
+    """An ACK with a D-SACK block (RFC 2883), and without timestamps."""
+    edges = (connection.client_isn + 1 + offset for offset in (first, end))
+    option = b"\x01\x01\x05\x0a" + b"".join((edge % 2**32).to_bytes(4, "big") for edge in edges)
+    numbers = connection.server_isn + 1, connection.client_isn + 1 + end
+    segment = tcp(connection.server, connection.client, *numbers, ACK, b"", option)
+    return ethernet(ipv4(connection.server.host, connection.client.host, segment))
+
+
+def loss_findings(lost, *, arrive_twice=False):
+    """Of 1,100 segments, those with the numbers in `lost` are acknowledged only after their retransmission."""
     connection = Connection(Address("10.0.0.2", 50_000), Address("10.0.0.1", 9001))
     timed, ms = [(0, frame) for frame in connection.opening()], 0
     for number in range(1100):
@@ -19,8 +31,10 @@ def loss_findings(lost):
             ms += delay
             timed.append((ms, tcp_fields.numbered(connection.data(8 * number, bytes(range(8))), len(timed))))
         timed.append((ms + 1, connection.ack(8 * number + 8)))
+        if arrive_twice and number in lost:
+            timed.append((ms + 5, duplicate_report(connection, 8 * number, 8 * number + 8)))
     packets = by_time([*beat(Script(), 0, ms, 2, 3).packets(), *tcp_fields.sent_at(*timed)])
-    return [finding for finding in analyze(packets).findings if finding.kind == "retransmissions"]
+    return [finding for finding in analyze(BytesIO(pcap(*packets))).findings if finding.kind == "retransmissions"]
 
 
 @pytest.mark.parametrize("later", [[], [1090]])
@@ -43,6 +57,10 @@ def test_a_stray_loss_neither_backdates_nor_dilutes_a_lossy_period():
 
 def test_five_losses_that_only_just_reach_the_threshold_may_be_chance():
     assert loss_findings(range(10, 200, 45)) == []
+
+
+def test_a_segment_is_not_lost_if_its_receiver_later_reports_that_it_arrived_twice():
+    assert loss_findings(range(10, 210, 10), arrive_twice=True) == []
 
 
 def test_one_loss_in_a_hundred_segments_is_ordinary():
