@@ -193,8 +193,9 @@ def tuned(plan: Plan) -> Plan:
 
 
 def far_apart(plan: Plan) -> Plan:
-    """Give the network latency, reordering or slight loss. Situations and routers need a bridge, and keep it."""
-    if plan.routing or plan.scenario in SITUATIONS or plan.surroundings.addressing.startswith(("subnets", "cloud")):
+    """Give the network latency, reordering or slight loss. Plans that need a bridge or a router keep it."""
+    needs_bridge = plan.scenario in SITUATIONS and SITUATIONS[plan.scenario].needs_bridge
+    if plan.routing or needs_bridge or plan.surroundings.addressing.startswith(("subnets", "cloud")):
         return plan
     return replace(plan, surroundings=replace(plan.surroundings, paths=_deal(tuple(PATHS), plan.seed)))
 

@@ -50,6 +50,8 @@ class Situation:
     """The time from `inflict` to `undo`; None if the situation lasts to the end of the recording."""
     is_switched: ClassVar[bool] = False
     """go-dqlite only: whether a switch that can delay packets joins the hosts, instead of a bridge."""
+    needs_bridge: ClassVar[bool] = False
+    """Whether the hub takes part, or the situation has a network of its own. `--far` then leaves it as it is."""
     reads_clients: ClassVar[bool] = False
     """Whether `live --process` gets `--clients`."""
     watched: ClassVar[tuple[str, ...]] = ("leader", "leader", "victim", "any")

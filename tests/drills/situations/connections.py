@@ -17,6 +17,7 @@ class OutOfFiles(Situation):
     """The leader can accept no connection. Only LXD and Incus keep the old ones then: go-dqlite closes them all."""
 
     name = "out-of-files"
+    needs_bridge = True
     products = ("lxd", "lxd", "incus")
     whom = ("leader",)
     naming = "handshakes_stalled"

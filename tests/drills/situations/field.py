@@ -48,6 +48,7 @@ def _on_the_wire_at_either_end(scene: Scene, fault: Fault) -> bool:
 class _Routing(_Field):
     """A healthy cluster in an unusual network. Wanted: no warning, and `healthy` at the leader."""
 
+    needs_bridge = True
     impact = Impact.NONE
 
     def before_start(self, host: int) -> None:
@@ -94,6 +95,7 @@ class AsymmetricRoute(_Routing):
 class _AddressFault(_Field):
     """Works with every product and in all surroundings, so the kernels confirm it instead of the servers' logs."""
 
+    needs_bridge = True
     products = ("go-tls", "go-clear", "lxd", "incus")
     is_on_link = True
     implicates_peers = False
@@ -213,6 +215,7 @@ class Distant(_Field):
     """lxd 8714, incus 3187: one member is in another region, 120 ms away. Wanted: the round-trip time, not a disk."""
 
     name = "distant"
+    needs_bridge = True
     whom = ("leader", "follower")
     is_switched = True
     naming = "slow_network distant_servers"
@@ -247,6 +250,7 @@ class Saturated(_Field):
     """
 
     name = "saturated"
+    needs_bridge = True
     naming = "slow_network"
     symptoms = "slow_follower lagging_follower retransmissions server_unresponsive"
     impact = Impact.INTERMITTENT

@@ -48,6 +48,7 @@ class Probes(_Noise):
     """TCP and HTTPS health checks, and port scans."""
 
     name = "probes"
+    needs_bridge = True
     products = ("go-tls", "go-tls", "lxd")
 
     def inflict(self) -> None:
@@ -67,6 +68,7 @@ class ApiClients(_Noise):
     """Trusted and untrusted API clients, and curl, which rejects the self-signed certificate."""
 
     name = "api-clients"
+    needs_bridge = True
     products = ("lxd", "lxd", "incus")
 
     def prepare(self) -> None:
