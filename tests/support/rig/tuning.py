@@ -18,6 +18,8 @@ _TUNINGS = {
     "strict-paths": ("ipv4/conf/all/rp_filter=1", "ipv4/conf/all/arp_ignore=1", "ipv4/conf/all/arp_announce=2"),
     "large-buffers": ("ipv4/tcp_rmem=4096 1048576 67108864", "ipv4/tcp_wmem=4096 1048576 67108864"),
     "short-neighbours": ("ipv4/neigh/eth0/base_reachable_time_ms=3000", "ipv6/neigh/eth0/base_reachable_time_ms=3000"),
+    "bbr": ("ipv4/tcp_congestion_control=bbr", "ipv4/tcp_slow_start_after_idle=0"),
+    "reused-ports": ("ipv4/tcp_tw_reuse=1", "ipv4/tcp_fin_timeout=5"),
 }
 _ON_ODD_HOSTS = frozenset({"other-ttl"})
 """These matter only if the hosts differ."""
