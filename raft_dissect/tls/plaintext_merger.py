@@ -14,7 +14,8 @@ from heapq import heappop, heappush
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.capture.processes.packets import AROUND_RECORD, PUSH, Packets
-from raft_dissect.streams.segments import ACK, FIN, RST, SYN, Segment, decode_segment, reverse_key
+from raft_dissect.streams.directions import is_later
+from raft_dissect.streams.segments import ACK, FIN, NO_STAMP, RST, SYN, Segment, decode_segment, reverse_key
 from raft_dissect.tls.rewriting import Positions, rewritten_ip
 from raft_dissect.util.bounded import trim
 from raft_dissect.util.units import NEVER_NS
@@ -146,6 +147,8 @@ class _Direction:
         """Sequence number of the last segment that was emitted as ciphertext, until an ACK of it is emitted."""
         self.seen = 0
         """Wire offset after the latest packet."""
+        self.newest = 0, NO_STAMP
+        """The IP identification and the TCP timestamp of that packet."""
         self.next: int | None = None
         """Plaintext offset after the emitted data; None until some is emitted."""
         self.waiting: list[_Record] = []
@@ -470,15 +473,20 @@ def _in_clear(direction: _Direction, segment: Segment, place: int) -> bytes:
     back, end = direction.back, place + segment.length
     begin, data = direction.next or 0, b""
     if end > direction.seen:
-        data = direction.take_plaintext(end)
+        data, direction.newest = direction.take_plaintext(end), (segment.identification, segment.stamp)
         begin = (direction.next or 0) - len(data)
-    elif segment.length > 1:  # a retransmission; a single byte would be a keep-alive
+    elif _is_retransmission(direction, segment):
         stop = direction.clear(end)
         begin = max(direction.clear(0), min(direction.clear(place), stop - 2))
         data = bytes(stop - begin)
     acknowledged = back.clear(back.place(segment.acknowledgement)) if segment.flags & ACK else 0
     fin = bool(segment.flags & FIN) and direction.ended_ns == NEVER_NS
     return rewritten_ip(segment, direction.first + begin, back.first + acknowledged, data, fin=fin)
+
+
+def _is_retransmission(direction: _Direction, segment: Segment) -> bool:
+    """Whether a segment with old bytes was sent again. It may be a keep-alive, or merely have been overtaken."""
+    return segment.length > 1 and is_later(segment.identification, segment.stamp, *direction.newest, 0) is not False
 
 
 def _is_pushed(segment: Segment) -> bool:

@@ -13,6 +13,8 @@ from raft_dissect.values.batches import PacketBlock
 from tests.support import captures
 from tests.support.build.packets import CLIENT, ETHERNET, MILLISECOND, SERVER, START, Connection
 from tests.support.build.plaintext import HEARTBEAT, HELLO, LARGE
+from tests.support.build.tcp_fields import numbered
+from tests.support.build.transformations import segments
 
 OVERHEAD = 22
 """Bytes that TLS 1.3 adds to a record."""
@@ -279,3 +281,13 @@ def test_the_queue_releases_packets_early_rather_than_grow() -> None:
         carrying.put(0, START, HERE, THERE, PUSH, 1 + number * len(data), data=data)
         released += sum(len(block) for block in carrying.released(START))
     assert released >= count // 2
+
+
+@pytest.mark.parametrize(("identification", "is_copy"), [(11, False), (13, True)])
+def test_a_late_segment_is_a_copy_only_if_it_was_sent_after_the_one_that_overtook_it(identification, is_copy) -> None:
+    sender = connected()
+    (begin, middle), (_, end) = sender.write(100, HEARTBEAT), sender.write(100, HEARTBEAT)
+    sender.capture(101, numbered(sender.connection.data(middle, b"\x17" * (end - middle)), 12))
+    sender.capture(102, numbered(sender.connection.data(begin, b"\x17" * (middle - begin)), identification))
+    overtaking, late = segments(sender.packets())[-2:]
+    assert (overtaking.end - overtaking.sequence, late.end > late.sequence) == (2 * len(HEARTBEAT), is_copy)
