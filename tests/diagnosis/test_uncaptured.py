@@ -141,10 +141,11 @@ def test_drops_do_not_hide_a_stored_configuration_without_voters(tmp_path):
     assert "has a configuration without voters" in line
 
 
-def test_a_follower_does_not_lag_because_a_missing_request_holds_back_the_next_ones():
+@pytest.mark.parametrize("held", [5, 100])
+def test_a_follower_does_not_lag_because_a_missing_request_holds_back_the_next_ones(held):
     """Every entry is acknowledged at once. The requests after the gap are read only after their results."""
     script = Script()
-    for index in range(1, 61):
+    for index in range(1, 56 + held):
         script.at(200 * index).append(1, 2, 2, (2, index), command(2)).result(2, 1, 2, index + 1)
     captured = [packet for packet in script.packets() if ms(packet.time_ns) != 200 * 55]
     (pair,) = analyze(captured).clusters[0].replication

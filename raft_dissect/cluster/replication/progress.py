@@ -360,7 +360,9 @@ class Progress:
                     self._has(request)
                     if request.term == self.term == self.log.term:
                         self.match = max(self.match, request.end)
-                self._early.remove(result)
+                # The last result also stands for those that exceeded `_MAX_EARLY`, until its own request arrives.
+                if len(self._early) > 1 or result[1] <= request.end:
+                    self._early.remove(result)
                 return
 
     def rejected(self, term: int, index: int, first_ns: int, place: Place) -> None:
