@@ -178,3 +178,8 @@ def test_failed_connection_attempts_stay_reported_once_the_timers_turn_out_to_be
 def test_a_connection_from_the_new_address_of_a_moved_server_does_not_end_its_outage():
     """The leader keeps connecting to the old address."""
     assert [finding["kind"] for finding in diagnosed(55605, "at2.process+wire.late").alarms if finding["ended"]] == []
+
+
+def test_a_restarted_spare_whose_first_rounds_get_no_response_is_not_cut_off():
+    """Server 5 was demoted while it was stopped. The leader refuses its vote requests from the third round on."""
+    assert "server_missing" not in [event["event"] for event in diagnosed(35426, "at6.wire.late").events]

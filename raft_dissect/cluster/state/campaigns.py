@@ -160,17 +160,19 @@ def is_ignored(name: ServerName, leader: ServerName, asked: Place, facts: Cluste
     has_failed = any(failure.receiver == name and failure.last >= asked for failure in facts.unreached)
     # A server in a restart loop asks for votes at each start, and is gone again before it gets many heartbeats.
     has_failed |= any(end.place > asked for link in evidence.links(name) for end in link.connections.ended(asked_ns))
-    is_answered = sent.within(asked_ns, asked_ns + thresholds.TOGETHER_NS) and _may_be_vote(name, leader, asked, facts)
+    has_sent = sent.within(asked_ns, asked_ns + thresholds.TOGETHER_NS) is not None
+    is_answered = has_sent and _may_have_refused(name, leader, asked, facts)
     if has_failed or not is_answered or sent.sustained_from(asked_ns, evidence.timing.following_ns):
         return False
     return evidence.raft_from(leader).sustained_from(asked_ns, evidence.timing.following_ns) is not None
 
 
-def _may_be_vote(name: ServerName, leader: ServerName, asked: Place, facts: ClusterFacts) -> bool:
-    """Whether the leader's next message may respond to a vote request. Readable traffic shows whether it does."""
-    first, last = (Place(asked.time_ns + sign * thresholds.TOGETHER_NS, 0) for sign in (-1, 1))
-    own = (found for found in between(facts.elections, first, last) if found.candidate == name)
-    return facts.estimated or any(leader in (*found.unread, *(each.voter for each in found.refused)) for found in own)
+def _may_have_refused(name: ServerName, leader: ServerName, asked: Place, facts: ClusterFacts) -> bool:
+    """Whether the leader may respond to vote requests. Readable traffic shows a refusal by the next round."""
+    if facts.estimated or (facts.end or asked).time_ns - asked.time_ns < facts.timing.campaign_ns:
+        return True
+    refusals = (found for found in facts.rejections if found.kind in ("pre_vote", "request_vote"))
+    return any((found.by, found.of) == (leader, name) and found.place >= asked for found in refusals)
 
 
 def _series(name: ServerName, leader: Leadership, last: Place, facts: ClusterFacts) -> list[list[Place]]:
