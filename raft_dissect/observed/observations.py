@@ -39,7 +39,7 @@ MIN_IDLE_NS, MAX_IDLE_NS = 1_000_000_000, 10_000_000_000
 """Keep-alives are examined in this period after a connection's last data. go-dqlite and LXD send one every 3 s."""
 _MAX_REPORTS = 1000
 _MAX_RECENT = 16
-"""A route has at most this many losses within one round trip."""
+"""Only this many of a route's latest losses can be retracted. The evidence for that comes within a round trip."""
 _HANDSHAKE_TIMEOUT_NS = 900_000_000
 """If the client abandons a handshake sooner than this, the missing response is not evidence of a server fault."""
 _LATE_NS = 5_000_000_000

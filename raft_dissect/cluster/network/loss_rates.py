@@ -31,7 +31,7 @@ def loss_rate(losses: Sequence[Loss], least_seconds: int) -> float | None:
     """
     measured = [loss.segments for loss in losses if loss.segments]
     rate = len(measured) / max(sum(measured), 1)
-    # The rate of a few gaps is biased upwards. The unbiased estimate counts one gap less, and needs two of them.
+    # The rate of a few gaps is biased upwards. The unbiased estimate counts one gap less; a single gap counts half.
     unbiased = rate * (1 - 1 / max(len(measured), 2))
     return rate if _is_lossy(unbiased, (loss.place for loss in losses), least_seconds) else None
 
