@@ -14,8 +14,10 @@ cdef class Segment:
     @cython.locals(joined=Segment)
     cpdef Segment following(self, Segment previous)
 
-    @cython.locals(options=bytes, at=Py_ssize_t, length=Py_ssize_t)
     cdef bytes _option(self, int kind)
+
+    @cython.locals(options=bytes, at=Py_ssize_t, length=Py_ssize_t)
+    cdef tuple _find_option(self, int kind)
 
 
 cpdef bytes reverse_key(bytes key)

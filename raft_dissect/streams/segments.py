@@ -132,16 +132,27 @@ class Segment:
         sack = self.sack
         return sack is not None and 0 < (self.acknowledgement - sack) % (1 << 32) < 1 << 31
 
+    @property
+    def sack_offsets(self) -> range:
+        """The offset of each SACK block in the TCP header. A block is two sequence numbers."""
+        begin, end = self._find_option(_SACK)
+        return range(begin, end - 7, 8)
+
     def _option(self, kind: int) -> bytes:
         """The value of a TCP option; empty if it is absent or was not captured."""
+        begin, end = self._find_option(kind)
+        return self.packet[self.tcp + begin : self.tcp + end]
+
+    def _find_option(self, kind: int) -> tuple[int, int]:
+        """Where the captured part of an option's value begins and ends in the TCP header."""
         options = self.packet[self.tcp + 20 : self.tcp + (self.packet[self.tcp + 12] >> 4) * 4]
         at = 0
         while at + 1 < len(options) and options[at]:
             length = 1 if options[at] == _NO_OPERATION else max(options[at + 1], 2)
             if options[at] == kind:
-                return options[at + 2 : at + length]
+                return 20 + at + 2, 20 + min(at + length, len(options))
             at += length
-        return b""
+        return 0, 0
 
 
 class Fragment(NamedTuple):

@@ -120,6 +120,11 @@ class _Decrypted:
         self.failed = False
         """Whether tshark failed to decrypt a record."""
 
+    def renumber(self, sequence: int) -> int:
+        """Convert a sequence number on the wire to its plaintext position."""
+        position = self.reassembly.position(sequence)
+        return position if self.positions is None else self.positions.clear(position)
+
     # Callbacks of the reassembly
 
     def start(self, position: int) -> None:
@@ -512,11 +517,7 @@ class Decryption:
         direction.fin_given |= fin
         if positions is not None and (fin or segment.flags & RST):
             positions.forget()
-        acknowledgement = segment.acknowledgement
-        if segment.flags & ACK and direction.peer.positions is not None:
-            peer = direction.peer
-            acknowledgement = direction.peer.positions.clear(peer.reassembly.position(acknowledgement))
-        packet = rewritten(slot.packet, segment, begin, acknowledgement, payload, fin=fin)
+        packet = rewritten(slot.packet, segment, begin, direction.peer.renumber, payload, fin=fin)
         self._removed += len(slot.packet.data) - len(packet.data)
         return packet
 

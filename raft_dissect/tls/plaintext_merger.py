@@ -226,6 +226,10 @@ class _Direction:
         """Convert a wire offset to a plaintext offset."""
         return self._since + self._positions.interpolated(max(place, 0))
 
+    def renumber(self, sequence: int) -> int:
+        """Convert a sequence number on the wire to that of the plaintext, without wrapping it."""
+        return self.first + self.clear(self.place(sequence))
+
     def unfit(self, end: int) -> list[_Record]:
         """Return the records that are due at wire offset `end`, but cannot go into the packet that ends there.
 
@@ -470,7 +474,7 @@ class PlaintextMerger(Packets):
 
 def _in_clear(direction: _Direction, segment: Segment, place: int) -> bytes:
     """Return the IP packet of the segment at wire offset `place`, with its ciphertext replaced by plaintext."""
-    back, end = direction.back, place + segment.length
+    end = place + segment.length
     begin, data = direction.next or 0, b""
     if end > direction.seen:
         data, direction.newest = direction.take_plaintext(end), (segment.identification, segment.stamp)
@@ -479,9 +483,8 @@ def _in_clear(direction: _Direction, segment: Segment, place: int) -> bytes:
         stop = direction.clear(end)
         begin = max(direction.clear(0), min(direction.clear(place), stop - 2))
         data = bytes(stop - begin)
-    acknowledged = back.clear(back.place(segment.acknowledgement)) if segment.flags & ACK else 0
     fin = bool(segment.flags & FIN) and direction.ended_ns == NEVER_NS
-    return rewritten_ip(segment, direction.first + begin, back.first + acknowledged, data, fin=fin)
+    return rewritten_ip(segment, direction.first + begin, direction.back.renumber, data, fin=fin)
 
 
 def _is_retransmission(direction: _Direction, segment: Segment) -> bool:

@@ -6,11 +6,16 @@ import struct
 from bisect import bisect_right
 from typing import TYPE_CHECKING
 
-from raft_dissect.streams.segments import FIN, ip_header
+from raft_dissect.streams.segments import ACK, FIN, ip_header
 from raft_dissect.values import Packet
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from raft_dissect.streams.segments import Segment
+
+    Renumbering = Callable[[int], int]
+    """Converts a sequence number of the opposite direction to its plaintext position, which does not wrap."""
 
 _IPV4, _IPV6 = 228, 229
 _IPV4_KEY_LENGTH = 12
@@ -70,20 +75,27 @@ class Positions:
 
 
 def rewritten(
-    packet: Packet, segment: Segment, sequence: int, acknowledgement: int, payload: bytes, *, fin: bool
+    packet: Packet, segment: Segment, sequence: int, renumber: Renumbering, payload: bytes, *, fin: bool
 ) -> Packet:
-    """Return the packet as raw IP, with a new payload and new sequence and acknowledgement numbers."""
-    data = rewritten_ip(segment, sequence, acknowledgement, payload, fin=fin)
+    """Return the packet as raw IP, with a new payload and sequence number, and renumbered acknowledgements."""
+    data = rewritten_ip(segment, sequence, renumber, payload, fin=fin)
     cut = len(packet.data) < packet.original_length
     link_type = _IPV4 if len(segment.key) == _IPV4_KEY_LENGTH else _IPV6
     return Packet(data, packet.time_ns, link_type, len(data) + cut, packet.frame, packet.file)
 
 
-def rewritten_ip(segment: Segment, sequence: int, acknowledgement: int, payload: bytes, *, fin: bool) -> bytes:
+def rewritten_ip(segment: Segment, sequence: int, renumber: Renumbering, payload: bytes, *, fin: bool) -> bytes:
     """Like `rewritten`, but return only the packet's bytes."""
     start = segment.tcp
     header = bytearray(segment.packet[start : start + (segment.packet[start + 12] >> 4) * 4])
-    _NUMBERS.pack_into(header, 4, sequence & _MASK, acknowledgement & _MASK)
+    acknowledged = renumber(segment.acknowledgement) if segment.flags & ACK else 0
+    _NUMBERS.pack_into(header, 4, sequence & _MASK, acknowledged & _MASK)
+    for offset in segment.sack_offsets:
+        left, right = _NUMBERS.unpack_from(header, offset)
+        # A block may hold no plaintext. It must still say whether data is missing (RFC 2018) or repeated (RFC 2883).
+        is_repeated = 0 < segment.acknowledgement - left & _MASK <= _MASK >> 1
+        left = min(renumber(left), acknowledged - 1) if is_repeated else max(renumber(left), acknowledged + 1)
+        _NUMBERS.pack_into(header, offset, left & _MASK, max(renumber(right), left + 1) & _MASK)
     header[13] = header[13] | FIN if fin else header[13] & ~FIN
     header[16:18] = b"\0\0"  # no checksum, as with checksum offload
     return ip_header(segment.key[:-4], len(header) + len(payload), segment.identification) + header + payload

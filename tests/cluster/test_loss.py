@@ -8,18 +8,9 @@ from raft_dissect import analyze
 from tests.support.build import tcp_fields
 from tests.support.build.capture_files import pcap
 from tests.support.build.heartbeats import beat
-from tests.support.build.packets import ACK, Address, Connection, ethernet, ipv4, tcp
+from tests.support.build.packets import Address, Connection
 from tests.support.build.scripts import Script
 from tests.support.build.transformations import by_time
-
-
-def duplicate_report(connection, first, end):
-    """An ACK with a D-SACK block (RFC 2883), and without timestamps."""
-    edges = (connection.client_isn + 1 + offset for offset in (first, end))
-    option = b"\x01\x01\x05\x0a" + b"".join((edge % 2**32).to_bytes(4, "big") for edge in edges)
-    numbers = connection.server_isn + 1, connection.client_isn + 1 + end
-    segment = tcp(connection.server, connection.client, *numbers, ACK, b"", option)
-    return ethernet(ipv4(connection.server.host, connection.client.host, segment))
 
 
 def loss_findings(lost, *, arrive_twice=False):
@@ -32,7 +23,7 @@ def loss_findings(lost, *, arrive_twice=False):
             timed.append((ms, tcp_fields.numbered(connection.data(8 * number, bytes(range(8))), len(timed))))
         timed.append((ms + 1, connection.ack(8 * number + 8)))
         if arrive_twice and number in lost:
-            timed.append((ms + 5, duplicate_report(connection, 8 * number, 8 * number + 8)))
+            timed.append((ms + 5, connection.sack(8 * number + 8, 8 * number, 8 * number + 8)))
     packets = by_time([*beat(Script(), 0, ms, 2, 3).packets(), *tcp_fields.sent_at(*timed)])
     return [finding for finding in analyze(BytesIO(pcap(*packets))).findings if finding.kind == "retransmissions"]
 

@@ -7,6 +7,7 @@ from itertools import pairwise
 import pytest
 
 from raft_dissect.capture.processes.packets import ACK, PUSH, SYN, OnWire
+from raft_dissect.streams.segments import decode_segment
 from raft_dissect.tls.plaintext_merger import MAX_QUEUED, PlaintextMerger
 from raft_dissect.values import Packet, TransportEvent
 from raft_dissect.values.batches import PacketBlock
@@ -291,3 +292,26 @@ def test_a_late_segment_is_a_copy_only_if_it_was_sent_after_the_one_that_overtoo
     sender.capture(102, numbered(sender.connection.data(begin, b"\x17" * (middle - begin)), identification))
     overtaking, late = segments(sender.packets())[-2:]
     assert (overtaking.end - overtaking.sequence, late.end > late.sequence) == (2 * len(HEARTBEAT), is_copy)
+
+
+@pytest.mark.parametrize("isn", [1_000_000, 2**32 - 200])
+@pytest.mark.parametrize(("received", "reported"), [(3, 1), (0, 2)], ids=["duplicate", "hole"])
+def test_a_sack_block_names_the_plaintext_of_its_record(isn, received, reported) -> None:
+    sender = Sender(isn)
+    sender.connect(0)
+    sender.recognise(0)
+    records = [sender.write(100, HEARTBEAT) for _ in range(4)]
+    for record in records:
+        sender.transmit(100, *record)
+    sender.capture(102, sender.connection.sack(records[received][0], *records[reported]))
+    report = decode_segment(sender.packets()[-1])
+    assert report.sack == (isn + 1 + reported * len(HEARTBEAT)) % 2**32
+    assert report.reports_duplicate == (reported < received)
+
+
+def test_a_sack_block_for_data_that_the_receiver_cannot_read_yet_still_reports_a_hole() -> None:
+    sender = connected()
+    end = len(HELLO) + OVERHEAD
+    sender.capture(102, sender.connection.sack(end, end + 1448, end + 1500))
+    report = decode_segment(sender.packets()[-1])
+    assert (report.sack is not None, report.reports_duplicate) == (True, False)

@@ -168,6 +168,15 @@ class Connection:
         """The server acknowledges `received` bytes of the client's stream."""
         return self.reply(0, b"", received=received)
 
+    def sack(self, received: int, first: int, end: int) -> bytes:
+        """Like `ack`, with a SACK block for the bytes from `first` to `end`, and without timestamps."""
+        edges = (self.client_isn + 1 + offset for offset in (first, end))
+        option = b"\x01\x01\x05\x0a" + b"".join((edge % 2**32).to_bytes(4, "big") for edge in edges)
+        numbers = self.server_isn + 1, self.client_isn + 1 + received
+        return ethernet(
+            ipv4(self.server.host, self.client.host, tcp(self.server, self.client, *numbers, ACK, b"", option))
+        )
+
     def fin(self, offset: int) -> bytes:
         return self.data(offset, b"", FIN | ACK)
 
