@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import lgamma, log
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
 _IMPROBABLE = 10
 """A link delivers this many times its mean number of segments per loss in a row with a probability below 0.005 %."""
 _RECOVERED_SEGMENTS = _IMPROBABLE / thresholds.MIN_LOSS_RATE
+_ORDINARY_LOSS_RATE, _SIGNIFICANCE = 0.005, 0.001
+"""A path through the internet may lose this fraction. A lossy link must be this unlikely at that rate."""
 _CONGESTION_LOSS_RATE = 0.05
 """TCP finds the capacity of a slow link by overflowing its queue, which loses up to about this fraction."""
 
@@ -48,12 +51,21 @@ def _runs(losses: Sequence[Loss]) -> list[list[Loss]]:
 
 def _lossy(sender: ServerName, receiver: ServerName, losses: Sequence[Loss], end: Place) -> LinkFault | None:
     losses = _from_onset(losses)
-    if (rate := loss_rate(losses, thresholds.MIN_LOSSES)) is None:
+    if (rate := loss_rate(losses, thresholds.MIN_LOSSES)) is None or _may_be_chance(losses):
         return None
     first, last = losses[0].place, losses[-1].place
     span_ns = last.time_ns - first.time_ns
     is_over = end.time_ns - last.time_ns > max(thresholds.LOSSY_STALL_NS, 10 * span_ns // len(losses))
     return LinkFault(sender, receiver, "loss", first, last, last if is_over else None, len(losses), loss_rate=rate)
+
+
+def _may_be_chance(losses: Sequence[Loss]) -> bool:
+    """Whether ordinary loss can produce gaps as short as these. On brief connections, only short gaps are complete.
+
+    The probability of k or more events is at most m ** k / k! if m are expected.
+    """
+    gaps = [loss.segments for loss in losses if loss.segments]
+    return len(gaps) * log(_ORDINARY_LOSS_RATE * sum(gaps)) - lgamma(len(gaps) + 1) > log(_SIGNIFICANCE)
 
 
 def _from_onset(losses: Sequence[Loss]) -> Sequence[Loss]:
