@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from tests.drills.plan import Plan
     from tests.support.rig.network import Network
 
 
@@ -55,3 +56,10 @@ class Cluster(Protocol):
 
     def own_member_list(self, host: int, since: float) -> str | None:
         """The newest list that an operator got at a member, in the same format; None if it is older than a time."""
+
+
+def configure(network: Network, plan: Plan) -> None:
+    """Apply the surroundings of a plan to a network that has not been set up yet."""
+    around = plan.surroundings
+    network.seed, network.tuning, network.paths = plan.seed, around.tuning, around.paths
+    network.mtu, network.is_stateful = around.mtu, around.is_stateful

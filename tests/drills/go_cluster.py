@@ -8,10 +8,10 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from tests.drills import clock
-from tests.drills.cluster import Answer, Write
+from tests.drills.cluster import Answer, Write, configure
 from tests.support.rig.build import built_go
 from tests.support.rig.go_dqlite import CERTIFICATE
-from tests.support.rig.rig import PORT, Rig
+from tests.support.rig.rig import Rig
 from tests.support.rig.servers import Server, ServerError
 
 if TYPE_CHECKING:
@@ -52,11 +52,10 @@ class _Node(Server):
 
 
 class GoDrillCluster(Rig[_Node]):
-    port = PORT
-
     def __init__(self, plan: Plan, situation: Situation) -> None:
         super().__init__(switched=situation.is_switched, addressing=plan.surroundings.addressing)
-        self.network.tuning, self.network.paths = plan.surroundings.tuning, plan.surroundings.paths
+        self.port = plan.surroundings.port or self.port
+        configure(self.network, plan)
         self._plan = plan
         self._situation = situation
 

@@ -8,9 +8,9 @@ import time
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from tests.drills.cluster import Answer, Write
+from tests.drills.cluster import Answer, Write, configure
 from tests.support.rig.incus import IncusCluster
-from tests.support.rig.lxd import PORT, LxdCluster, members_by_host
+from tests.support.rig.lxd import LxdCluster, members_by_host
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -26,10 +26,8 @@ _LOADED_WRITES_PER_SECOND = 0.75
 
 
 class LxdDrillCluster:
-    port = PORT
-
     def __init__(self, daemons: LxdCluster) -> None:
-        self.network = daemons.network
+        self.network, self.port = daemons.network, daemons.port
         self.daemons = daemons
         self.stand_ins: dict[int, int] = {}
         """For members that work but cannot accept a request: the member that gets it instead."""
@@ -97,7 +95,8 @@ def lxd_cluster(plan: Plan, situation: Situation) -> Iterator[LxdDrillCluster]:
     """An idle cluster gets no writes from here: the leader's own heartbeats write every ten seconds."""
     product = IncusCluster if plan.product == "incus" else LxdCluster
     daemons = product(plan.join_order, plan.surroundings.addressing)
-    daemons.network.tuning, daemons.network.paths = plan.surroundings.tuning, plan.surroundings.paths
+    daemons.port = plan.surroundings.port or daemons.port
+    configure(daemons.network, plan)
     with daemons, situation.cleanup:
         cluster, finished = LxdDrillCluster(daemons), threading.Event()
         situation.cluster = cluster

@@ -55,6 +55,10 @@ _ROUTER_DECKS: dict[str, tuple[Addressing, ...]] = {
 }
 _LATENCY_DECK = (None, None, None, 20, 50, 100, 300, 700, 2000)
 _ARRIVAL_DECK = (3, 3, 15, 15, 15, 45, 130)
+_PORT_DECK = (443, 2380, 12345, 28443, 61443)
+"""None is in the clients' default range, where a restarted server could find its port taken."""
+_MTU_DECK = (1280, 1420, 1450, 1500, 9000)
+"""Those of Tailscale, WireGuard, VXLAN, Ethernet and jumbo frames."""
 _PROCESS_FAULTS = ("kill", "stop", "restart", "crashloop", "hang", "overload")
 _VOTERS = 3
 
@@ -198,6 +202,18 @@ def far_apart(plan: Plan) -> Plan:
     if plan.routing or needs_bridge or plan.surroundings.addressing.startswith(("subnets", "cloud")):
         return plan
     return replace(plan, surroundings=replace(plan.surroundings, paths=_deal(tuple(PATHS), plan.seed)))
+
+
+def customized(plan: Plan) -> Plan:
+    """Draw an unusual port and MTU, and give most clusters stateful firewalls. Faults of the MTU need a usual one."""
+    needs_usual_mtu = any("mtu" in step.kind for step in plan.steps)
+    surroundings = replace(
+        plan.surroundings,
+        port=_deal(_PORT_DECK, plan.seed),
+        mtu=plan.surroundings.mtu if needs_usual_mtu else _deal(_MTU_DECK, plan.seed),
+        is_stateful=_deal((False, True, True), plan.seed),
+    )
+    return replace(plan, surroundings=surroundings)
 
 
 def _fewest_members(plan: Plan) -> int:

@@ -34,6 +34,11 @@ class Surroundings:
     """The names of the hosts' unusual kernel settings, separated by spaces."""
     paths: str = ""
     """The name of the network between the hosts, as in `tests/support/rig/switch.py`; empty for a bridge."""
+    port: int | None = None
+    """Where the servers listen; None keeps the product's default."""
+    mtu: int = 1500
+    is_stateful: bool = False
+    """Whether the hosts have a firewall that tracks connections."""
 
     @property
     def heartbeat_seconds(self) -> float:

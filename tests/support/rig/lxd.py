@@ -86,6 +86,7 @@ class LxdCluster:
     def __init__(self, hosts: Sequence[int] = (1, 2, 3), addressing: Addressing = "ipv4") -> None:
         """`hosts` join in this order; the first one creates the cluster."""
         self.hosts = hosts
+        self.port = PORT
         self.network = Network(addressing=addressing)
         self.program = f"lxd{os.getpid()}"
         """The unique name of its processes."""
@@ -128,7 +129,7 @@ class LxdCluster:
             self.kill(host)
 
     def address(self, host: int) -> str:
-        return self.network.endpoint(host, PORT)
+        return self.network.endpoint(host, self.port)
 
     def process(self, host: int) -> int:
         """The process id of a daemon."""

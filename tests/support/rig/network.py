@@ -59,6 +59,7 @@ class Network:
 
     def __init__(self, *, switched: bool = False, seed: int = 0, addressing: Addressing = "ipv4") -> None:
         """With `switched`, join the hosts by a switch whose random choices are seeded with `seed`."""
+        self.seed = seed
         self.version = 6 if addressing.endswith("ipv6") else 4
         """The IP version that the servers use. Every host has an address of both."""
         self._has_names = addressing.startswith("names")
@@ -73,8 +74,11 @@ class Network:
         """The names of the kernel settings for the hosts that are added from now on, separated by spaces."""
         self.paths = ""
         """The name of one of `PATHS`, which needs a switch. Set it before the `with` block."""
+        self.mtu = 1500
+        """The MTU of the hosts that are added from now on."""
+        self.is_stateful = False
+        """Whether those hosts track connections, and drop invalid packets and pings, as hardened firewalls do."""
         self._switched = switched
-        self._seed = seed
         self._hosts: list[int] = []
         self._routers: dict[int, int] = {}
         """The router of each host that is in a separate network."""
@@ -84,7 +88,7 @@ class Network:
         with ExitStack() as undo:
             self._make(self.hub, undo)
             if self._switched or self.paths:
-                self.switch = undo.enter_context(Switch(self.command(0), self._seed, PATHS.get(self.paths)))
+                self.switch = undo.enter_context(Switch(self.command(0), self.seed, PATHS.get(self.paths)))
             else:
                 self._make_bridges()
             if self._is_router_silent:
@@ -144,10 +148,10 @@ class Network:
         """Connect another host, 1 to 200."""
         namespace, port = self.namespace(host), self.port(host)
         self._make(namespace, self._undo)
-        edge = f"name {EDGE} address {self.mac(host)} netns {namespace}"
+        edge = f"name {EDGE} address {self.mac(host)} mtu {self.mtu} netns {namespace}"
         routes = self._make_subnet(host) if self._has_subnets else []
         joined = self._joined(port, self._bridge(host))
-        self._ip(self.hub, [f"link add {port} type veth peer {edge}", *joined, f"link set {port} up"])
+        self._ip(self.hub, [f"link add {port} mtu {self.mtu} type veth peer {edge}", *joined, f"link set {port} up"])
         self._ip(
             namespace,
             [
@@ -159,6 +163,8 @@ class Network:
         )
         if tuned := settings(self.tuning, host):
             self._run(host, "sysctl", "-qw", *tuned)
+        if self.is_stateful:
+            self._track_connections(host)
         if self.switch is not None:
             with self.socket(host, socket.AF_INET, socket.SOCK_DGRAM) as asker:
                 _disable_offload(asker, EDGE)
@@ -293,6 +299,12 @@ class Network:
         (folder / "hosts").write_text(f"127.0.0.1 localhost\n{names}")
         (folder / "nsswitch.conf").write_text("passwd: files\ngroup: files\nhosts: files\n")
         (folder / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+
+    def _track_connections(self, host: int) -> None:
+        """The rules are in the `mangle` table, which precedes the rules of faults and survives `heal`."""
+        for program, ping in (("iptables", "icmp --icmp-type"), ("ip6tables", "icmpv6 --icmpv6-type")):
+            for match in ("-m conntrack --ctstate INVALID", f"-p {ping} echo-request"):
+                self._run(host, program, "-t", "mangle", "-A", "INPUT", *match.split(), "-j", "DROP")
 
     def _make_bridges(self) -> None:
         self._ip(self.hub, [*_new_bridge(BRIDGE, self.ip(0, 4), self.ip(0, 6)), *_new_bridge(ASIDE)])

@@ -37,6 +37,9 @@ class Rig(Generic[AnyProgram]):
     `network` exists from the start of the `with` block, so that a capture can start before the first server.
     """
 
+    port = PORT
+    """Where the servers listen by default."""
+
     def __init__(self, *, switched: bool = False, seed: int = 0, addressing: Addressing = "ipv4") -> None:
         """The arguments are those of `Network`."""
         self.network = Network(switched=switched, seed=seed, addressing=addressing)
@@ -59,7 +62,7 @@ class Rig(Generic[AnyProgram]):
 
     def address(self, id_: int) -> str:
         """Where a server listens, in the form that configurations have it."""
-        return self.network.endpoint(id_, self._ports.get(id_, PORT))
+        return self.network.endpoint(id_, self._ports.get(id_, self.port))
 
     def kill(self, id_: int) -> None:
         """End a server with SIGKILL."""
