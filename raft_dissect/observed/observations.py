@@ -571,8 +571,8 @@ class Observations:
         self.first_ns = self.first_ns or event.time_ns
         if event.kind != "connect_failed":
             self.lifecycle.append(event)
-        elif event.error == "refused" and event.peer is not None and event.hosts:
-            self.route(event.hosts[0], event.peer).mark("refused", event.place)
+        elif event.error == "refused" and event.peer is not None and event.source:
+            self.route(event.source, event.peer).mark("refused", event.place)
 
     def dropped(self, first_ns: int, last_ns: int) -> None:
         """Record a period in which the capture dropped packets, in nanoseconds since the epoch."""

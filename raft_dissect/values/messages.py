@@ -389,6 +389,14 @@ class ProcessEvent(NamedTuple):
     """With `exited`: whether the program was given by name, so that its next start would be recorded."""
 
     @property
+    def source(self) -> str | None:
+        """The host that stands for the process; None if it has no known address.
+
+        The peer's address is chosen last: a host that has taken over another member's address connects to itself.
+        """
+        return min(self.hosts, key=lambda host: self.peer is not None and host == self.peer.host, default=None)
+
+    @property
     def time_ns(self) -> int:
         """Nanoseconds since the Unix epoch, UTC."""
         return self.place.time_ns

@@ -183,3 +183,8 @@ def test_a_connection_from_the_new_address_of_a_moved_server_does_not_end_its_ou
 def test_a_restarted_spare_whose_first_rounds_get_no_response_is_not_cut_off():
     """Server 5 was demoted while it was stopped. The leader refuses its vote requests from the third round on."""
     assert "server_missing" not in [event["event"] for event in diagnosed(35426, "at6.wire.late").events]
+
+
+def test_a_traced_server_whose_host_took_over_an_address_keeps_its_failures_to_connect_there():
+    """The process of server 2 connects from the virtual address of server 1 too, which sorts before its own."""
+    assert [finding["kind"] for finding in diagnosed(57120, "at2.process.whole").alarms] == ["server_moved"]

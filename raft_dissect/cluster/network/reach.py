@@ -80,12 +80,10 @@ class Reachability:
 
     def process(self, event: ProcessEvent) -> None:
         """Record a failed connection attempt of a traced process."""
-        if event.peer is not None and event.error is not None and event.hosts:
+        if event.peer is not None and event.error is not None and event.source:
             kind, place, address = _OF_ERRORS[event.error], event.place, str(event.peer)
             failed = Unreached("", "", kind, address, 1, place, place, None, kind == "refused", None, None, None, None)
-            self._add(
-                (event.hosts[0], *event.peer), failed._replace(traced=1, is_prohibited=event.error == "prohibited")
-            )
+            self._add((event.source, *event.peer), failed._replace(traced=1, is_prohibited=event.error == "prohibited"))
 
     def _loses_all(self, source: str, host: str) -> None:
         """Record that even bare ACKs from `source` to `host` are lost, which rules out an MTU problem."""
