@@ -55,10 +55,15 @@ class Unacknowledged:
         self.copied_ns = 0
         """The time of the latest retransmission if it had only acknowledged data, and otherwise 0."""
 
-    def is_ended_by(self, acknowledgement: int, time_ns: int) -> bool:
-        """Whether an ACK covers the first missing byte, or responds to a copy of old data."""
+    def is_ended_by(self, segment: Segment, receiver: Direction, time_ns: int) -> bool:
+        """Whether the receiver's ACK covers the first missing byte, or responds to a copy of old data.
+
+        A keep-alive is no response, although the kernel's coarse timers often send it together with a copy.
+        """
         is_prompt = self.copied_ns > 0 and time_ns - self.copied_ns < MIN_RTO_NS
-        return is_prompt or 0 < (acknowledgement - self.begin) % _STAMPS < _STAMPS // 2
+        if is_prompt and (receiver.reassembly.acknowledged - segment.sequence) % _STAMPS != 1:
+            return True
+        return 0 < (segment.acknowledgement - self.begin) % _STAMPS < _STAMPS // 2
 
 
 class ZeroWindow(NamedTuple):
@@ -141,7 +146,7 @@ class Transport:
         if direction.last_loss is not None and segment.reports_duplicate:
             self._observer.duplicated(direction, segment.sack or 0)
         waits = direction.unacknowledged
-        if waits is not None and waits.is_ended_by(acknowledgement, place.time_ns):
+        if waits is not None and waits.is_ended_by(segment, direction.peer, place.time_ns):
             direction.unacknowledged = None
             if waits.times > 1 and not _was_spurious(waits, segment):
                 self._observer.lost(direction, waits.begin, waits.since)

@@ -483,6 +483,8 @@ def _in_clear(direction: _Direction, segment: Segment, place: int) -> bytes:
         stop = direction.clear(end)
         begin = max(direction.clear(0), min(direction.clear(place), stop - 2))
         data = bytes(stop - begin)
+    elif place == direction.seen - 1 and segment.flags == ACK:
+        begin = direction.clear(direction.seen) - 1  # a keep-alive, which must not look like a response
     fin = bool(segment.flags & FIN) and direction.ended_ns == NEVER_NS
     return rewritten_ip(segment, direction.first + begin, direction.back.renumber, data, fin=fin)
 

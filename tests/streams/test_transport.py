@@ -493,6 +493,16 @@ def test_copies_of_acknowledged_data_that_get_no_response_are_lost() -> None:
     assert [event.last.time_ns for event in events_of_kind(result, "acknowledged")] == [START + 3011 * MILLISECOND]
 
 
+def test_a_keep_alive_just_after_a_copy_is_no_response_to_it() -> None:
+    """A keep-alive has the sequence number before the next byte (RFC 9293, section 3.8.4)."""
+    connection = Connection()
+    segment = connection.data(300, DATA[300:400])
+    timed = [(0, frame) for frame in (*opened(connection), numbered(segment, 12), connection.ack(400))]
+    timed += [(ms, numbered(segment, 13 + times)) for times, ms in enumerate((210, 610, 1410, 3010))]
+    result = captures.run(sent_at(*timed, (3014, connection.reply(-1, b"", received=400))))
+    assert (len(events_of_kind(result, "unacknowledged")), events_of_kind(result, "acknowledged")) == (2, [])
+
+
 def test_a_keep_alive_that_repeats_a_missed_ack_does_not_end_the_outage() -> None:
     """The sender's firewall dropped the ACK for 350, so it retransmits from 300."""
     connection = Connection()

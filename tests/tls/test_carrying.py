@@ -315,3 +315,9 @@ def test_a_sack_block_for_data_that_the_receiver_cannot_read_yet_still_reports_a
     sender.capture(102, sender.connection.sack(end, end + 1448, end + 1500))
     report = decode_segment(sender.packets()[-1])
     assert (report.sack is not None, report.reports_duplicate) == (True, False)
+
+
+def test_a_keep_alive_keeps_its_sequence_number_before_the_next_byte() -> None:
+    sender = connected()
+    sender.capture(3000, sender.connection.data(len(HELLO) + OVERHEAD - 1, b"", ACK))
+    assert decode_segment(sender.packets()[-1]).sequence == sender.connection.client_isn + len(HELLO)
