@@ -545,6 +545,7 @@ class Observations:
         self.member_lists: deque[MemberList] = deque(maxlen=_MAX_REPORTS)
         """The member lists that servers sent, oldest first."""
         self.supplied_members: MemberList | None = None
+        self.supplied_ports: frozenset[int] = frozenset()
         self.drops = Timeline()
         """The periods in which the capture itself dropped packets."""
         self.clients = ClientActivity()

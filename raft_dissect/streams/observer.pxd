@@ -11,7 +11,7 @@ cdef int ACK, FIN, RST, SYN
 
 cdef class Observer:
     cdef readonly object observations
-    cdef object _listeners, _ports, _searched_ns
+    cdef object _listeners, _searched_ns
 
     @cython.locals(flags=int, observed=ObservedConnection)
     cdef segment(self, Direction direction, Segment segment, place)

@@ -41,7 +41,8 @@ class Observer:
     def __init__(self, ports: Collection[int] = ()) -> None:
         """`ports` are known to be those of servers."""
         self.observations = Observations()
-        self._ports, self._listeners = frozenset(ports), ListeningPorts()
+        self.observations.supplied_ports = frozenset(ports)
+        self._listeners = ListeningPorts()
         self._searched_ns = 0
 
     def segment(self, direction: Direction, segment: Segment, place: Place) -> None:
@@ -229,8 +230,8 @@ class Observer:
 
     def _is_from_client(self, stream: Stream, has_payload: bool) -> bool:
         """Whether the first packet of a connection that predates the capture is probably the client's."""
-        listed = self.observations.supplied_members
-        known = self._ports.union(filter(None, (port_number(m.address) for m in listed.members)) if listed else ())
+        listed, ports = self.observations.supplied_members, self.observations.supplied_ports
+        known = ports.union(filter(None, (port_number(m.address) for m in listed.members)) if listed else ())
         source, destination = stream.source.port, stream.destination.port
         return self._listeners.choose(source, destination, has_payload, known) == destination
 

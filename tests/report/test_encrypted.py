@@ -11,6 +11,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from tests.support.build.capture_files import pcap
+from tests.support.build.packets import ACK, RST, Address, Connection
+from tests.support.build.tcp_fields import sent_at
 from tests.support.drive.command import run
 from tests.support.paths import SITUATIONS, TEST_DATA
 
@@ -111,3 +114,17 @@ def test_leaders_are_listed_although_writes_leave_few_heartbeats() -> None:
     table = run("report", str(capture)).out.partition("Encrypted traffic: leaders (estimated)\n")[2].splitlines()
     assert [row.split()[0] for row in table[:3]] == ["leader", "10.77.0.3", "10.77.0.1"]
     assert "heartbeat interval: ~50" in table[3]  # dqlite's default is 500 ms
+
+
+@pytest.mark.parametrize("option", ["--port", "--members"])
+def test_refusals_on_the_https_port_concern_a_cluster_only_if_the_user_supplies_that_port(option, tmp_path) -> None:
+    timed = []
+    for attempt in range(40):
+        connection = Connection(Address("10.0.0.1", 40_000 + attempt), Address(f"10.0.0.{2 + attempt % 2}", 443))
+        timed += [(500 * attempt, connection.opening()[0]), (500 * attempt + 1, connection.reply(-1, b"", RST | ACK))]
+    capture, members = tmp_path / "refused.pcap", tmp_path / "cluster.yaml"
+    capture.write_bytes(pcap(*sent_at(*timed)))
+    members.write_text("".join(f"- ID: {n}\n  Address: 10.0.0.{n}:443\n  Role: 0\n" for n in (1, 2, 3)))
+    assert run("health", str(capture)).out.startswith("unknown: no Raft traffic")
+    value = "443" if option == "--port" else str(members)
+    assert run("health", str(capture), option, value).out.startswith("no leader")

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     Unreadable = EncryptedAnalysis | ListedAnalysis
 
 _WELL_KNOWN = 1024
-"""Ports below this belong to other services."""
+"""Ports below this belong to other services, unless the user supplies them."""
 _MAX_PORTS = 3
 """A host that tries more ports than this is treated as a port scanner."""
 _MAX_HOSTS = 64
@@ -137,20 +137,23 @@ class EncryptedClusters:
         scanners = {client for client, ports in ports_tried.items() if ports > _MAX_PORTS}
         found, askers = [], self._askers()
         for port, pairs in attempts.items():
-            counts = {pair: times for pair, times in pairs.items() if pair[0] not in scanners and pair[0] != pair[1]}
+            counts = {
+                (client, host): times
+                for (client, host), times in pairs.items()
+                if client not in scanners and client != host and _may_be_member(host, port, observations)
+            }
             hosts = {host for pair, times in counts.items() if times >= MIN_REFUSALS for host in pair}
             # A member tries its peers in turn, so a vanished one delays each attempt to reach the others.
             is_repeated = len(hosts) > 2 or (
                 hosts and (sum(counts.values()) >= _MANY_ATTEMPTS or any(pair[0] in askers for pair in counts))
             )
-            if port >= _WELL_KNOWN and is_repeated and len(hosts) <= _MAX_HOSTS:
+            if is_repeated and len(hosts) <= _MAX_HOSTS:
                 found.append((hosts, {port}))
         return found
 
     def _listed(self, observations: Observations) -> list[tuple[set[str], set[int]]]:
         """Return the members on the user's list that failed to reach each other, even if only ARP shows that."""
-        members = () if observations.supplied_members is None else observations.supplied_members.members
-        ports = {host: split(member.address)[1] for member in members for host in hosts_of(member)}
+        ports = _listed_ports(observations)
         hosts: set[str] = set()
         for attempt in self.reach.by_address() if ports else ():
             ends = {str(attempt.sender), split(attempt.address)[0]}
@@ -168,9 +171,8 @@ class EncryptedClusters:
         hosts: dict[int, set[str]] = {}
         for client, address, route in observations.all_routes() if len(askers) > 1 else ():
             host, port = split(address)
-            is_peer = (
-                askers >= {client, host} and int(port) >= _WELL_KNOWN and _is_mutual(client, address, observations)
-            )
+            is_peer = askers >= {client, host} and _is_mutual(client, address, observations)
+            is_peer = is_peer and _may_be_member(host, int(port), observations)
             if is_peer and sum(len(timeline.intervals()) for timeline in route.timelines("greeted")) >= MIN_REFUSALS:
                 hosts.setdefault(int(port), set()).update((client, host))
         return [(own, {port}) for port, own in hosts.items() if 1 < len(own) <= _MAX_HOSTS]
@@ -212,6 +214,18 @@ class EncryptedClusters:
     def forget(self, before_ns: int) -> None:
         """Drop the attempts that ended before the given time, in nanoseconds since the epoch."""
         self.reach.forget(before_ns)
+
+
+def _listed_ports(observations: Observations) -> dict[str, str]:
+    """Return the port at each host of the user's member list."""
+    members = () if observations.supplied_members is None else observations.supplied_members.members
+    return {host: split(member.address)[1] for member in members for host in hosts_of(member)}
+
+
+def _may_be_member(host: str, port: int, observations: Observations) -> bool:
+    return (
+        port >= _WELL_KNOWN or port in observations.supplied_ports or _listed_ports(observations).get(host) == str(port)
+    )
 
 
 def _transfers(observations: Observations, traffic: EncryptedTraffic | None, end_ns: int) -> list[tuple[int, Backlog]]:
