@@ -126,6 +126,9 @@ def test_the_first_line_has_the_leader_and_the_fault_tolerance() -> None:
     both = gone, gone._replace(server=2)
     leaderless = facts._replace(leaders=(), leaderless=(Leaderless(at(2), at(10)),), absences=both)
     assert status_of(leaderless) == "No leader since 00:00:02. 1/3 servers up; quorum needs 2."
+    assert status_of(leaderless._replace(absences=(gone,))).endswith(
+        "2/3 servers up; quorum needs 2 that reach each other."
+    )
     elsewhere = facts._replace(leaders=(), leader_unknown=(LeaderUnknown(at(2), at(10), "voter_has_leader"),))
     assert status_of(elsewhere) == (
         "Leader unknown: a voter reports a leader, whose heartbeats are not in the capture. 3/3 servers up; "

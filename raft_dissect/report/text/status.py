@@ -88,7 +88,8 @@ def members_up(members: Quorum, *, leads: bool) -> str:
     if not members.all_vote:
         return f"{up}; voters unknown"
     if not leads or members.lacking:
-        return f"{up}; quorum needs {members.needed}"
+        is_enough = members.missing and members.surplus_voters >= 0
+        return f"{up}; quorum needs {members.needed}{' that reach each other' if is_enough else ''}"
     if members.needs_lagging:
         return f"{up}; commits wait for a lagging voter"
     if not members.may_fail:
