@@ -19,13 +19,16 @@ from concurrent.futures import ProcessPoolExecutor, as_completed
 from dataclasses import replace
 from pathlib import Path
 from statistics import median
+from zlib import crc32
 
 from tests.drills.go_cluster import SOURCE
+from tests.drills.plan import customized, draw, far_apart, tuned
 from tests.soak.hosts.lab import PRODUCTS, Result, Scenario, formed
 from tests.soak.hosts.mixtures import mixture
 from tests.soak.hosts.scenarios import SCENARIOS
-from tests.support.rig import tuning
 from tests.support.rig.build import built_go
+
+_VARIATIONS = {"tuned": tuned, "far": far_apart, "custom": customized}
 
 
 def _scenario(name: str) -> Scenario:
@@ -37,11 +40,18 @@ def _seeds(text: str) -> list[str]:
     return [str(seed) for seed in range(int(first), int(last or first) + 1)]
 
 
-def _play(name: str, product: str, program: list[str], folder: Path, *, is_tuned: bool) -> list[Result]:
-    scenario, results = _scenario(name), []
-    if is_tuned:
-        scenario = scenario._replace(surroundings=replace(scenario.surroundings, tuning=tuning.drawn(name)))
-        results.append(Result("tuning", "note", scenario.surroundings.tuning))
+def _varied(name: str, variations: list[str]) -> Scenario:
+    """Vary a scenario's surroundings as those of a drill."""
+    scenario, seed = _scenario(name), int(name) if name.isdecimal() else crc32(name.encode())
+    plan = replace(draw(seed, scenario="none"), surroundings=scenario.surroundings)
+    for variation in variations:
+        plan = _VARIATIONS[variation](plan)
+    return scenario._replace(surroundings=plan.surroundings)
+
+
+def _play(name: str, product: str, program: list[str], folder: Path, variations: list[str]) -> list[Result]:
+    scenario = _varied(name, variations)
+    results = [Result("surroundings", "note", str(scenario.surroundings))]
     try:
         with formed(scenario, product, program, folder / f"{product}-{name}", results) as lab:
             scenario.play(lab)
@@ -55,7 +65,8 @@ def main() -> int:
     parser.add_argument("program", type=Path, help="raft-dissect.pyz, or an installed raft-dissect")
     parser.add_argument("--only", action="append", choices=SCENARIOS, help="repeatable")
     parser.add_argument("--mixtures", type=_seeds, metavar="A-B", help="instead, draw several faults from each seed")
-    parser.add_argument("--tuned", action="store_true", help="give the hosts unusual kernel settings")
+    for name in _VARIATIONS:
+        parser.add_argument(f"--{name}", action="store_true", help="vary the surroundings, as in `tests.drills record`")
     parser.add_argument("--product", action="append", choices=PRODUCTS, help="repeatable")
     parser.add_argument("--jobs", type=int, default=5, help="clusters at a time (default: 5)")
     options = parser.parse_args()
@@ -64,9 +75,10 @@ def main() -> int:
     folder, begun, results = Path(tempfile.mkdtemp(prefix="raft-hosts-")), time.monotonic(), []
     folder.chmod(0o755)
     built_go(SOURCE)
+    variations = [name for name in _VARIATIONS if getattr(options, name)]
     with ProcessPoolExecutor(options.jobs) as pool:
         jobs = {
-            pool.submit(_play, name, product, program, folder, is_tuned=options.tuned): f"{product} {name}"
+            pool.submit(_play, name, product, program, folder, variations): f"{product} {name}"
             for name in options.mixtures or options.only or SCENARIOS
             for product in _scenario(name).products
             if product in (options.product or PRODUCTS)

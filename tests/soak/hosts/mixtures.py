@@ -116,7 +116,7 @@ def _inflict(kind: str, lab: Lab, host: int) -> None:
 _OF_DRILLS = ("kill", "stop", "hang", "unplug", "blackhole", "drop", "reject")
 _LASTING: dict[str, Callable[[Lab, int], None]] = {
     **{kind: partial(_inflict, kind) for kind in _OF_DRILLS},
-    "partition": lambda lab, host: lab.network.partition([host], "bridge"),
+    "partition": lambda lab, host: lab.network.partition([host], "" if lab.network.switch else "bridge"),
     "drop-outbound": _drop_outbound,
     "switch-off": _switch_off,
     "address-changed": lambda lab, host: field_faults.change_address(lab.network, host),
@@ -170,7 +170,6 @@ def _expect(lab: Lab, kinds: dict[int, str], option: str) -> None:
 
 def _play(seed: int, steps: list[Step], lab: Lab) -> None:
     chance, kinds = random.Random(f"victims {seed}"), {}
-    lab.results.append(Result("surroundings", "note", str(lab.situation.plan.surroundings)))
     for step in steps:
         clock.sleep(step.pause)
         host = _victim(lab, step, {host for host, kind in kinds.items() if kind not in _PASSING}, chance)
