@@ -185,7 +185,8 @@ def peer_routes(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
             "check that the MAC address in `ip neigh` is still correct",
         )
     twins = [name for name, member in facts.listed if member.address in view.facts.sharing_mac]
-    if not (failing - {*view.misled}).isdisjoint(twins):  # proxy ARP and ipvlan share one on purpose
+    taken = {found.server for found in facts.rebindings if found.is_proven and not found.is_over}
+    if not (failing - {*view.misled} - taken).isdisjoint(twins):  # proxy ARP and ipvlan share one on purpose
         names = twins if twins[1:] else [view.server, *twins]
         yield Step(f"{servers(names)} have the same MAC address", "check `ip link` there, if a host was cloned")
 

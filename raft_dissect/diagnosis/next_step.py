@@ -18,7 +18,7 @@ from raft_dissect.util.references import joined
 from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Collection, Iterator, Sequence
 
     from raft_dissect.cluster.facts import Absence, AbsenceKind, ClusterFacts, LinkFault, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
@@ -110,10 +110,10 @@ def _grouped(findings: Sequence[Finding]) -> Iterator[Step]:
         yield Step(joined("", (first.summary, also)), first.action)
 
 
-def just_back(facts: ClusterFacts, findings: Sequence[Finding]) -> Iterator[Step]:
-    """Name the servers that have only just returned. A short capture may show one exit of a restart loop."""
+def just_back(facts: ClusterFacts, findings: Sequence[Finding], said: Collection[ServerName] = ()) -> Iterator[Step]:
+    """Name the servers that have only just returned, except `said`. A short capture may show one exit of a loop."""
     causes = (finding for finding in findings if is_ongoing(finding) and KINDS[finding.kind].subject != "api")
-    named = {name for finding in causes for name in finding.servers[:1]}
+    named = {name for finding in causes for name in finding.servers[:1]}.union(said)
     latest = {absence.server: absence for absence in facts.absences if absence.server not in named}
     returns = {name: absence.ended for name, absence in latest.items() if absence.kind == "down" and absence.ended}
     if names := [name for name, back in returns.items() if (facts.end or back).time_ns - back.time_ns < STABLE_NS]:

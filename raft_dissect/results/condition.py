@@ -301,11 +301,9 @@ def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool
         own = *_just_over(facts, findings), *(misdirected(facts, view) for view in facts.hosts)
         texts = [step.text for step in (*steps, *own) if step]
         return [*_slow_followers(facts, findings), *texts, *impact_on_clients(facts, findings)]
-    return [
-        *_slow_followers(facts, findings),
-        *clues(facts, findings),
-        *(step.text for step in just_back(facts, findings)),
-    ]
+    restarted = [finding.servers[0] for finding in findings if finding.kind == "server_restarted" and facts.hosts]
+    returned = just_back(facts, findings, restarted[:1])  # the clues have the first finding of each kind
+    return [*_slow_followers(facts, findings), *clues(facts, findings), *(step.text for step in returned)]
 
 
 def _returned(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:

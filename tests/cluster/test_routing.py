@@ -73,7 +73,7 @@ def test_a_member_notices_its_firewall_although_its_peers_connect_from_second_ad
 
 @pytest.mark.parametrize(
     ("view", "clause"),
-    [("35625-*/at2.probe.*", "10.77.0.1 refused connections"), ("35629-*/at2.probe.*", "10.77.0.3 was down recently")],
+    [("35625-*/at2.probe.*", "10.77.0.1 refused connections"), ("35629-*/at2.probe.*", "unless a restart was planned")],
 )
 def test_one_exit_of_a_restart_loop_is_mentioned_once(view, clause):
     (capture,) = (TEST_DATA / "drills").glob(view)
