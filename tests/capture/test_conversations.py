@@ -9,6 +9,7 @@ from raft_dissect.capture.processes.finding import Ends
 from raft_dissect.capture.processes.packets import Packets
 from raft_dissect.capture.processes.program import ExistingSocket, Kind, SocketEvent
 from raft_dissect.streams.segments import RST
+from tests.support.build.plaintext import LARGE
 
 UNIX, TCP, PROCESS = 1, 2, 7
 AROUND_RECORD = 22
@@ -57,3 +58,17 @@ def test_only_a_reset_is_attributed_to_the_peer(error, host, monkeypatch):
     found.feed(SocketEvent(10**9, TCP, error, Kind.BROKEN, PROCESS, PROCESS, TCP, 0, 0, b""))
     found.feed(SocketEvent(10**9, TCP, 0, Kind.READ, PROCESS, PROCESS, TCP, 0, 0, b""))
     assert ends == [(host, RST)]
+
+
+@pytest.mark.parametrize(("extra", "expected"), [(0, True), (1, False)])
+def test_long_raft_messages_are_recognized_although_every_read_ends_inside_a_record(extra, expected):
+    """With `extra`, the TCP socket carries more than these messages, so it is another connection's."""
+    packets, offsets = Packets({}, 101), {TCP: 0, UNIX: 0}
+    found = forwarded(packets, ())
+    first, second = LARGE[:12_000], LARGE[12_000:]
+    wire = len(first + second) + 2 * AROUND_RECORD + extra
+    for socket, size, data in [(TCP, 13_000, b""), (UNIX, 0, first), (TCP, wire - 13_000, b""), (UNIX, 0, second)] * 3:
+        kind, whole = Kind.READ if socket == TCP else Kind.WRITTEN, size or len(data)
+        found.feed(SocketEvent(10**9, socket, offsets[socket], kind, PROCESS, PROCESS, socket, len(data), whole, data))
+        offsets[socket] += whole
+    assert bool(packets.count) == expected

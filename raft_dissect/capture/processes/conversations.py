@@ -119,6 +119,21 @@ class _UnixSocket:
         self.held: deque[SocketEvent] = deque()
         self.held_bytes = 0
         self.tcp: _TcpSocket | None = None
+        self.writes = 0
+        self._balances: dict[tuple[int, int, int], None] = {}
+        """After recent writes: a TCP socket, a TLS overhead, and the bytes read there but not written here."""
+
+    def balances(self, tcp: _TcpSocket, write: SocketEvent) -> bool:
+        """Whether all that a TCP socket has read since an earlier write has been written here, one record at a time.
+
+        No single read matches a write if long messages arrive in pieces that end inside TLS records.
+        """
+        surplus = tcp.transferred[Kind.READ] - write.offset - write.whole
+        now = [(tcp.number, around, surplus - around * self.writes) for around in AROUND_RECORD]
+        is_repeated = any(balance in self._balances for balance in now)
+        self._balances |= dict.fromkeys(now)
+        trim(self._balances, _MAX_CANDIDATES)
+        return is_repeated
 
 
 class _Backlog:
@@ -305,6 +320,7 @@ class Conversations:
                 self._forget(process, unix)
                 return
         self._backlog.add(unix, event)
+        unix.writes += event.kind == Kind.WRITTEN
         self._pair(process, unix, event)
         self._release(process, unix)
         unix.internal_calls = 0 if event.thread in process.tcp_threads else unix.internal_calls + 1
@@ -321,7 +337,7 @@ class Conversations:
             return
         if isinstance(now, _TcpSocket) and isinstance(before.socket, _UnixSocket) and self._is_bulk(before.socket, now):
             before.socket.kind = "raft"
-        elif not before.is_forwarded(event, now):
+        elif not (before.is_forwarded(event, now) or _is_received_raft(before.socket, now, event)):
             return
         if isinstance(now, _UnixSocket) and isinstance(before.socket, _TcpSocket):
             unix, tcp = now, before.socket
@@ -448,6 +464,12 @@ class Conversations:
         if isinstance(socket, _UnixSocket):
             self._backlog.take(socket)
         put(self._forgotten, socket.number, None, _MAX_FORGOTTEN)
+
+
+def _is_received_raft(source: _TcpSocket | _UnixSocket, to: _TcpSocket | _UnixSocket, write: SocketEvent) -> bool:
+    if not (isinstance(source, _TcpSocket) and isinstance(to, _UnixSocket)):
+        return False
+    return to.kind == "raft" and to.balances(source, write)
 
 
 def _accepted(process: _Process, tcp: _TcpSocket) -> _TcpSocket:
