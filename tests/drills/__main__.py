@@ -8,7 +8,7 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
-from tests.drills.plan import PRODUCTS, SCENARIOS, customized, draw, far_apart, in_subnets, tuned, vary
+from tests.drills.plan import PRODUCTS, SCENARIOS, VARIATIONS, draw, vary
 from tests.drills.situations import SITUATIONS
 
 
@@ -29,10 +29,8 @@ def _record(options: argparse.Namespace) -> int:
     except ValueError as error:
         sys.exit(str(error))
     plans = plans if options.plain else list(map(vary, plans))
-    plans = list(map(in_subnets, plans)) if options.subnets else plans
-    plans = list(map(tuned, plans)) if options.tuned else plans
-    plans = list(map(far_apart, plans)) if options.far else plans
-    plans = list(map(customized, plans)) if options.custom else plans
+    for name, (variation, _) in VARIATIONS.items():
+        plans = list(map(variation, plans)) if getattr(options, name) else plans
     plans = [replace(plan, checks_health=options.health) for plan in plans]
     if not has_incus and not options.product:
         print(f"Incus is not drawn: {missing_for_incus()}", file=sys.stderr)
@@ -65,10 +63,8 @@ def _parser() -> argparse.ArgumentParser:
     record.add_argument("--jobs", type=int, default=8, metavar="N", help="recordings at a time (default: 8)")
     record.add_argument("--product", choices=PRODUCTS, help="record this product only (default: drawn from the seed)")
     record.add_argument("--plain", action="store_true", help="do not vary the surroundings: IPv4, default timeouts")
-    record.add_argument("--subnets", action="store_true", help="put a router between the members")
-    record.add_argument("--tuned", action="store_true", help="give the hosts unusual kernel settings")
-    record.add_argument("--far", action="store_true", help="give the network latency, reordering or slight loss")
-    record.add_argument("--custom", action="store_true", help="use unusual ports and MTUs, and stateful firewalls")
+    for name, (_, text) in VARIATIONS.items():
+        record.add_argument(f"--{name}", action="store_true", help=text)
     record.add_argument("--health", action="store_true", help="run the live `health` instead of `live --process`")
     record.add_argument("--list", action="store_true", help="print the names of the recordings and exit")
     faults = record.add_mutually_exclusive_group()

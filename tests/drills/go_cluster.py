@@ -68,12 +68,13 @@ class GoDrillCluster(Rig[_Node]):
 
     def _command(self, host: int) -> list[str]:
         plan = self._plan
-        lease = plan.members / _LOADED_WRITES_PER_SECOND if plan.loaded else _IDLE_LEASE_SECONDS
+        rate = _LOADED_WRITES_PER_SECOND * plan.surroundings.write_pace
+        lease = plan.members / rate if plan.loaded else _IDLE_LEASE_SECONDS
         certificate = str(CERTIFICATE) if plan.product == "go-tls" else "-"
         first = plan.join_order[0]
         poll = min(_POLL_SECONDS, plan.surroundings.election_seconds / 2)  # so that no leader goes unnoticed
         timers = [f"-latency={plan.surroundings.latency_ms or 0}ms", f"-lease={lease}s", f"-poll={poll}s"]
-        options = [*timers, *self._situation.node_options(host)]
+        options = [*timers, f"-bytes={plan.surroundings.write_bytes}", *self._situation.node_options(host)]
         seeds = [self.address(first)] if host != first else []
         arguments = [str(self.folder / str(host)), certificate, self.address(host), *seeds]
         return [*self.network.command(host), str(built_go(SOURCE)), *options, *arguments]

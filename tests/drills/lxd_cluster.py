@@ -6,6 +6,7 @@ import json
 import threading
 import time
 from contextlib import contextmanager
+from secrets import token_hex
 from typing import TYPE_CHECKING
 
 from tests.drills.cluster import Answer, Write, configure
@@ -26,7 +27,8 @@ _LOADED_WRITES_PER_SECOND = 0.75
 
 
 class LxdDrillCluster:
-    def __init__(self, daemons: LxdCluster) -> None:
+    def __init__(self, daemons: LxdCluster, write_bytes: int) -> None:
+        self._write_bytes = write_bytes
         self.network, self.port = daemons.network, daemons.port
         self.daemons = daemons
         self.stand_ins: dict[int, int] = {}
@@ -79,7 +81,7 @@ class LxdDrillCluster:
         self._answers[host].append(Answer(time.time(), leader, voters, standbys))
 
     def write(self, host: int) -> None:
-        change = {"description": f"node{host} {time.time()}"}
+        change = {"description": f"node{host} {time.time()}{token_hex(self._write_bytes // 2)}"}
         try:
             self.daemons.request(
                 self.stand_ins.get(host, host), "PATCH", "/1.0/projects/default", change, _TIMEOUT_SECONDS
@@ -98,11 +100,11 @@ def lxd_cluster(plan: Plan, situation: Situation) -> Iterator[LxdDrillCluster]:
     daemons.port = plan.surroundings.port or daemons.port
     configure(daemons.network, plan)
     with daemons, situation.cleanup:
-        cluster, finished = LxdDrillCluster(daemons), threading.Event()
+        cluster, finished = LxdDrillCluster(daemons, plan.surroundings.write_bytes), threading.Event()
         situation.cluster = cluster
         jobs = [(cluster.poll, _POLL_SECONDS)]
         if plan.loaded:
-            jobs.append((cluster.write, plan.members / _LOADED_WRITES_PER_SECOND))
+            jobs.append((cluster.write, plan.members / _LOADED_WRITES_PER_SECOND / plan.surroundings.write_pace))
         for job, interval in jobs:
             for host in daemons.hosts:
                 phase = interval * host / plan.members

@@ -59,6 +59,8 @@ _PORT_DECK = (443, 2380, 12345, 28443, 61443)
 """None is in the clients' default range, where a restarted server could find its port taken."""
 _MTU_DECK = (1280, 1420, 1450, 1500, 9000)
 """Those of Tailscale, WireGuard, VXLAN, Ethernet and jumbo frames."""
+_WORKLOAD_DECK = ((2_000, 4.0), (12_000, 2.0), (60_000, 0.6), (400_000, 0.1))
+"""The size of a write in bytes, and its pace. Kubernetes stores leases, pods and large custom resources."""
 _PROCESS_FAULTS = ("kill", "stop", "restart", "crashloop", "hang", "overload")
 _VOTERS = 3
 
@@ -214,6 +216,24 @@ def customized(plan: Plan) -> Plan:
         is_stateful=_deal((False, True, True), plan.seed),
     )
     return replace(plan, surroundings=surroundings)
+
+
+def busy(plan: Plan) -> Plan:
+    """Make the writes larger or more frequent. Situations, except the address faults, bring their own workload."""
+    if plan.scenario in SITUATIONS and plan.scenario not in ADDRESS_FAULTS:
+        return plan
+    size, pace = _deal(_WORKLOAD_DECK, plan.seed)
+    return replace(plan, loaded=True, surroundings=replace(plan.surroundings, write_bytes=size, write_pace=pace))
+
+
+VARIATIONS = {
+    "subnets": (in_subnets, "put a router between the members"),
+    "tuned": (tuned, "give the hosts unusual kernel settings"),
+    "far": (far_apart, "give the network latency, reordering or slight loss"),
+    "custom": (customized, "use unusual ports and MTUs, and stateful firewalls"),
+    "busy": (busy, "make the writes larger or more frequent"),
+}
+"""The options that change the surroundings, with their help. They apply in this order."""
 
 
 def _fewest_members(plan: Plan) -> int:

@@ -39,6 +39,10 @@ class Surroundings:
     mtu: int = 1500
     is_stateful: bool = False
     """Whether the hosts have a firewall that tracks connections."""
+    write_bytes: int = 0
+    """The maximum size of the values that a loaded cluster writes; 0 for a timestamp."""
+    write_pace: float = 1.0
+    """The factor on the usual rate of a loaded cluster's writes."""
 
     @property
     def heartbeat_seconds(self) -> float:

@@ -22,13 +22,11 @@ from statistics import median
 from zlib import crc32
 
 from tests.drills.go_cluster import SOURCE
-from tests.drills.plan import customized, draw, far_apart, tuned
+from tests.drills.plan import VARIATIONS, draw
 from tests.soak.hosts.lab import PRODUCTS, Result, Scenario, formed
 from tests.soak.hosts.mixtures import mixture
 from tests.soak.hosts.scenarios import SCENARIOS
 from tests.support.rig.build import built_go
-
-_VARIATIONS = {"tuned": tuned, "far": far_apart, "custom": customized}
 
 
 def _scenario(name: str) -> Scenario:
@@ -43,10 +41,10 @@ def _seeds(text: str) -> list[str]:
 def _varied(name: str, variations: list[str]) -> Scenario:
     """Vary a scenario's surroundings as those of a drill."""
     scenario, seed = _scenario(name), int(name) if name.isdecimal() else crc32(name.encode())
-    plan = replace(draw(seed, scenario="none"), surroundings=scenario.surroundings)
-    for variation in variations:
-        plan = _VARIATIONS[variation](plan)
-    return scenario._replace(surroundings=plan.surroundings)
+    plan = replace(draw(seed, scenario="none"), surroundings=scenario.surroundings, loaded=scenario.loaded)
+    for variation, _ in map(VARIATIONS.get, variations):
+        plan = variation(plan)
+    return scenario._replace(surroundings=plan.surroundings, loaded=plan.loaded)
 
 
 def _play(name: str, product: str, program: list[str], folder: Path, variations: list[str]) -> list[Result]:
@@ -65,8 +63,8 @@ def main() -> int:
     parser.add_argument("program", type=Path, help="raft-dissect.pyz, or an installed raft-dissect")
     parser.add_argument("--only", action="append", choices=SCENARIOS, help="repeatable")
     parser.add_argument("--mixtures", type=_seeds, metavar="A-B", help="instead, draw several faults from each seed")
-    for name in _VARIATIONS:
-        parser.add_argument(f"--{name}", action="store_true", help="vary the surroundings, as in `tests.drills record`")
+    for name, (_, text) in VARIATIONS.items():
+        parser.add_argument(f"--{name}", action="store_true", help=text)
     parser.add_argument("--product", action="append", choices=PRODUCTS, help="repeatable")
     parser.add_argument("--jobs", type=int, default=5, help="clusters at a time (default: 5)")
     options = parser.parse_args()
@@ -75,7 +73,7 @@ def main() -> int:
     folder, begun, results = Path(tempfile.mkdtemp(prefix="raft-hosts-")), time.monotonic(), []
     folder.chmod(0o755)
     built_go(SOURCE)
-    variations = [name for name in _VARIATIONS if getattr(options, name)]
+    variations = [name for name in VARIATIONS if getattr(options, name)]
     with ProcessPoolExecutor(options.jobs) as pool:
         jobs = {
             pool.submit(_play, name, product, program, folder, variations): f"{product} {name}"

@@ -24,6 +24,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"math/rand"
 	"net"
 	"os"
 	"os/signal"
@@ -43,6 +44,7 @@ const rows = 1000 // that `pace` overwrites in turn, so that the database does n
 var (
 	latency   = flag.Duration("latency", 100*time.Millisecond, "1/15 of the election timeout; 0 keeps dqlite's default")
 	lease     = flag.Duration("lease", 0, "renew a lease at this interval, and log the writes, the leader and the roles")
+	size      = flag.Int("bytes", 0, "with -lease: store a value of between half and all of this size, and read it back")
 	polling   = flag.Duration("poll", 500*time.Millisecond, "with -lease: how often the leader and the roles are logged")
 	own       = flag.String("certificate", "", "use this certificate and key instead of the argument")
 	trust     = flag.String("trust", "", "trust the certificates in this file instead of the node's own")
@@ -148,15 +150,27 @@ func renew(database *sql.DB, holder string, journal io.Writer) {
 	for tick := time.Tick(*lease); ; <-tick {
 		ctx, cancel := context.WithTimeout(context.Background(), *timeout)
 		database.ExecContext(ctx, table)
-		_, err := database.ExecContext(ctx, renewal, holder, time.Now().UnixNano())
+		_, err := database.ExecContext(ctx, renewal, holder, value())
 		for *retry && strings.Contains(describe(err), "database is locked") {
 			record(journal, "retry", map[string]any{})
 			time.Sleep(100 * time.Millisecond)
-			_, err = database.ExecContext(ctx, renewal, holder, time.Now().UnixNano())
+			_, err = database.ExecContext(ctx, renewal, holder, value())
+		}
+		if *size != 0 {
+			database.QueryRowContext(ctx, "SELECT renewed FROM lease WHERE holder = ?", holder).Scan(new([]byte))
 		}
 		cancel()
 		record(journal, "write", map[string]any{"ok": err == nil, "error": describe(err)})
 	}
+}
+
+func value() any {
+	if *size == 0 {
+		return time.Now().UnixNano()
+	}
+	data := make([]byte, *size-rand.Intn(*size/2))
+	rand.Read(data)
+	return data
 }
 
 func describe(err error) string {
