@@ -27,6 +27,8 @@ _MANY_SEGMENTS = 20
 _HEARTBEAT_BYTES = 100
 """Maximum size in bytes of a heartbeat, with or without TLS."""
 _LARGE_BYTES = 1000
+_FULL_SEGMENT_BYTES = 1448
+"""The payload of a segment in an Ethernet frame. Jumbo frames hold more, so their loss rate is underestimated."""
 _TLS_PROOF = 8
 """Consecutive record headers that prove a stream to be TLS, even if no segment holds a whole record."""
 _SYN_TIMEOUT_NS = 900_000_000
@@ -137,6 +139,9 @@ class Observer:
         observed, segments = direction.stream.observed, direction.stream.segments
         if observed is not None:
             since = segments - direction.segments_at_loss if direction.segments_at_loss else 0
+            if since and direction.last_loss is not None:
+                # With offloading, or as plaintext, one captured segment stands for many on the wire.
+                since = max(since, (position - direction.last_loss[0]) // _FULL_SEGMENT_BYTES)
             loss = Loss(place, direction.activity is observed.sent, since)
             self._route(observed).lost(loss)
             direction.last_loss, direction.segments_at_loss = (position, loss, direction.segments_at_loss), segments

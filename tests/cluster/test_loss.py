@@ -13,20 +13,20 @@ from tests.support.build.scripts import Script
 from tests.support.build.transformations import by_time
 
 
-def loss_findings(lost, *, arrive_twice=False, connections=1):
+def loss_findings(lost, *, arrive_twice=False, connections=1, size=8):
     """Of 1,500 segments, those with the numbers in `lost` are acknowledged only after their retransmission."""
     timed, ms = [], 0
     for number in range(1500):
-        index, offset = divmod(8 * number, 8 * 1500 // connections)
+        index, offset = divmod(size * number, size * 1500 // connections)
         if not offset:
             connection = Connection(Address("10.0.0.2", 50_000 + index), Address("10.0.0.1", 9001))
             timed += [(ms + 10, frame) for frame in connection.opening()]
         for delay in (20, 900) if number in lost else (20,):
             ms += delay
-            timed.append((ms, tcp_fields.numbered(connection.data(offset, bytes(range(8))), len(timed))))
-        timed.append((ms + 1, connection.ack(offset + 8)))
+            timed.append((ms, tcp_fields.numbered(connection.data(offset, bytes(range(8)) * (size // 8)), len(timed))))
+        timed.append((ms + 1, connection.ack(offset + size)))
         if arrive_twice and number in lost:
-            timed.append((ms + 5, connection.sack(offset + 8, offset, offset + 8)))
+            timed.append((ms + 5, connection.sack(offset + size, offset, offset + size)))
     packets = by_time([*beat(Script(), 0, ms, 2, 3).packets(), *tcp_fields.sent_at(*timed)])
     return [finding for finding in analyze(BytesIO(pcap(*packets))).findings if finding.kind == "retransmissions"]
 
@@ -64,3 +64,8 @@ def test_one_loss_in_a_hundred_segments_is_ordinary():
 def test_single_losses_on_many_connections_give_two_close_ones_no_weight():
     """Each connection has 300 segments, so six of 1,500 are lost: 0.4 %."""
     assert loss_findings([200, 500, 800, 1100, 1400, 1410], connections=5) == []
+
+
+def test_an_offloaded_segment_counts_as_the_packets_that_it_becomes_on_the_wire():
+    """One in ten is lost, but each holds six packets: 1.7 %."""
+    assert loss_findings(range(10, 210, 10), size=6 * 1448) == []
