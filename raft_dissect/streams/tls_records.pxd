@@ -36,7 +36,7 @@ cdef class RecordFollower:
 
     @cython.locals(
         at=Py_ssize_t, end=Py_ssize_t, is_turn=bint, completed=Py_ssize_t, taken=Py_ssize_t, ends_record=bint,
-        is_heartbeat=bint, is_expected=bint, was_unframed=bint, has_header=bint,
+        is_heartbeat=bint, is_expected=bint, was_unframed=bint, has_header=bint, was_lost=bint, is_unsure=bint,
     )
     cpdef bint segment(
         self, long long position, Py_ssize_t length, bytes data, Py_ssize_t start, Py_ssize_t stop,

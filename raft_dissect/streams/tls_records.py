@@ -120,6 +120,7 @@ class RecordFollower:
             self._connection.observations.heartbeats.only_heartbeats = False
         self._next, self._last_ns = position + length, time_ns
         completed, was_unframed, self._is_unframed = start, self._is_unframed, False
+        was_lost = not self.chained
         while at < end:
             if not self._remaining:
                 at = self._begin(data, at, stop, end, is_turn and at == start)
@@ -132,10 +133,13 @@ class RecordFollower:
                 self._complete(_new_tuple(Place, (time_ns, frame, file)))
                 completed = at
         if self._by_client and (length >= _LARGE or self._connection.saturation is not None):
-            has_header = (was_unframed or self._is_unframed) and starts_record(data[start : min(start + _HEADER, stop)])
+            is_unsure = was_lost or was_unframed or self._is_unframed
+            has_header = is_unsure and starts_record(data[start : min(start + _HEADER, stop)])
             ends_record = length < _LARGE or (has_header if self._is_unframed else completed == end)
             place = _new_tuple(Place, (time_ns, frame, file))
-            self._note_usage(length, place, ends_record, has_header if was_unframed else None)
+            self._note_usage(
+                length, place, ends_record, has_header if was_unframed or (was_lost and has_header) else None
+            )
         return is_expected
 
     def _note_usage(self, length: int, place: Place, ends_record: bool, begins_record: bool | None) -> None:

@@ -50,3 +50,9 @@ def test_heartbeats_that_arrive_only_when_retransmitted_count_once():
     heartbeat = record(80)
     late = len(heartbeat), 2 * heartbeat
     assert followed([[(0, heartbeat)], [(3 * len(heartbeat), heartbeat)], [late], [late]])[0] == [80] * 4
+
+
+def test_a_pause_before_a_new_record_is_idle_time_even_if_reordering_hid_the_previous_header():
+    heartbeat = record(80)
+    _, connection = followed([[(0, heartbeat)], [(9 * MSS, b"\xaa" * MSS)], [(10 * MSS, heartbeat)]])
+    assert connection.saturation.first.time_ns == 3 * PAUSE_NS
