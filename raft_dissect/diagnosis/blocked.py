@@ -134,8 +134,9 @@ def _latest_span(facts: ClusterFacts, faults: Sequence[LinkFault]) -> _Span:
 
 
 def _impact(facts: ClusterFacts, names: Iterable[ServerName], ended: Place | None) -> str:
-    name = next((name for name in names if name in facts.still_missing), None)
-    return "" if ended or name is None else quorum_impact(facts, name)
+    """Return the effect of the missing servers on the quorum; empty unless one sentence holds for all of them."""
+    impacts = {quorum_impact(facts, name) for name in names if name in facts.still_missing and not ended}
+    return impacts.pop() if len(impacts) == 1 else ""
 
 
 def _partition(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:

@@ -245,7 +245,8 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         return _leader_unknown(facts, known, steps, findings)
     if not steps and (unsure := _unsure(facts, found, known, found.leader.leader, findings)) is not None:
         return unsure
-    if found.state == "unknown" and found.members.lacking:
+    is_alone = found.members.up == 1 and [view.server for view in facts.hosts] == [found.leader.leader]
+    if found.state == "unknown" and (found.members.lacking or is_alone):
         reason = _why_followers_are_unknown(facts, found.leader.leader, found.members)
         return known._replace(reason=reason, next_step=step)
     since, known = _leader_since(facts, found.leader), _with_recent_lag(facts, known, found.members)

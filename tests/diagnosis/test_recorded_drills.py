@@ -198,3 +198,10 @@ def test_an_address_that_another_member_took_over_does_not_suggest_a_cloned_host
 def test_a_restarted_stand_by_is_mentioned_once():
     (remark,) = diagnosed(57222, "at2.probe.late").health["remarks"]
     assert "restarted 2 times" in remark
+
+
+def test_an_isolated_leader_whose_probes_all_fail_suspects_its_own_link_and_no_peer():
+    """Its election timeout is 30 s, so it has not stepped down yet."""
+    output = diagnosed(57416, "at7.probe.late")
+    assert (output.health["state"], "is unresponsive" in str(output.health)) == ("unknown", False)
+    assert not any("not a voter" in finding["text"] for finding in output.alarms)

@@ -49,11 +49,17 @@ def _probed(facts: ClusterFacts, view: HostView, name: ServerName, outcome: Prob
         return attempts()
     if outcome in _ANSWERED:
         return attempts(_ANSWERED[outcome])
-    if outcome == "responded" or leader is None or not leader.leader == view.server != name:
+    if outcome == "responded" or leader is None or not leader.leader == view.server != name or _is_alone(facts, view):
         return attempts()
     return (
         attempts("observer answered", "host unanswered") if outcome == "unreachable" else attempts("observer answered")
     )
+
+
+def _is_alone(facts: ClusterFacts, view: HostView) -> bool:
+    """Whether none of several peers responds to a probe or sends a message, so that nothing clears this host."""
+    peers = [name for name, _ in view.probes if name != view.server]
+    return len(peers) > 1 and not reaches_a_peer(view) and not any(is_sending(facts, name) for name in peers)
 
 
 def refuses_while_running(facts: ClusterFacts, name: ServerName) -> bool:
