@@ -245,7 +245,9 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         return _leader_unknown(facts, known, steps, findings)
     if not steps and (unsure := _unsure(facts, found, known, found.leader.leader, findings)) is not None:
         return unsure
-    is_alone = found.members.up == 1 and [view.server for view in facts.hosts] == [found.leader.leader]
+    is_alone = found.members.up == 1 < found.members.needed and [view.server for view in facts.hosts] == [
+        found.leader.leader
+    ]
     if found.state == "unknown" and (found.members.lacking or is_alone):
         reason = _why_followers_are_unknown(facts, found.leader.leader, found.members)
         return known._replace(reason=reason, next_step=step)
