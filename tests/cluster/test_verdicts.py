@@ -54,10 +54,10 @@ def test_a_candidate_that_refuses_connections_is_running(name):
 
 
 def test_a_refusal_at_a_virtual_address_does_not_show_that_its_former_holder_stopped_listening():
-    """fd77::1 has failed over to the traced host. Its server keeps requesting pre-votes from fd77::101."""
+    """fd77::1 has failed over to the traced host, fd77::2. Its server keeps requesting pre-votes from fd77::101."""
     (finding,), _ = root_causes("virtual-address.inside.pcapng.xz")
-    assert finding.kind == "failed_connections"
-    assert "`ip address`" in finding.advice
+    assert finding.kind == "server_moved"
+    assert "is now at fd77::101" in finding.text
 
 
 @pytest.mark.parametrize("name", ["name-gone.wire.pcap.xz", "name-gone.inside.pcapng.xz"])

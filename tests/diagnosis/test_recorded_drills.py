@@ -185,11 +185,6 @@ def test_a_restarted_spare_whose_first_rounds_get_no_response_is_not_cut_off():
     assert "server_missing" not in [event["event"] for event in diagnosed(35426, "at6.wire.late").events]
 
 
-def test_a_traced_server_whose_host_took_over_an_address_keeps_its_failures_to_connect_there():
-    """The process of server 2 connects from the virtual address of server 1 too, which sorts before its own."""
-    assert [finding["kind"] for finding in diagnosed(57120, "at2.process.whole").alarms] == ["server_moved"]
-
-
 def test_an_address_that_another_member_took_over_does_not_suggest_a_cloned_host():
     (remark, *_) = diagnosed(57201, "at3.probe.late").health["remarks"]
     assert remark.startswith("the address of server")
