@@ -200,3 +200,9 @@ def test_an_isolated_leader_whose_probes_all_fail_suspects_its_own_link_and_no_p
     output = diagnosed(57416, "at7.probe.late")
     assert (output.health["state"], "is unresponsive" in str(output.health)) == ("unknown", False)
     assert not any("not a voter" in finding["text"] for finding in output.alarms)
+
+
+def test_resets_from_a_new_mac_address_prove_no_firewall_at_a_peer_without_raft_traffic():
+    """The two followers share only API connections, and the old host's keep-alives continue."""
+    (finding,) = diagnosed(57540, "at3.wire.whole").alarms
+    assert "Another host may have that address" in finding["advice"]

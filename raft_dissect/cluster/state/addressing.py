@@ -144,9 +144,11 @@ class _Address:
         return self._period(changes[0].place)._replace(basis="new_mac")
 
     def _was_working(self, change: Place) -> bool:
-        since_ns = change.time_ns - self._evidence.timing.following_ns
-        is_sending = self._evidence.raft_from(self._name).within(since_ns, change.time_ns) is not None
-        return is_sending and not self._has_exited(change.time_ns)
+        """Whether the server was sending Raft messages, or kept sockets that the resets no longer reach."""
+        evidence, change_ns = self._evidence, change.time_ns
+        kept = evidence.opened_from(self._host, "client_persists") | evidence.opened_to(self._host, "server_persists")
+        sent = evidence.raft_from(self._name).within(change_ns - evidence.timing.following_ns, change_ns)
+        return bool(sent or kept.within(change_ns, change_ns + thresholds.RETRY_NS)) and not self._has_exited(change_ns)
 
     def _has_exited(self, time_ns: int) -> bool:
         """Whether a Raft connection was closed after the server's last message. A restarted container has a new MAC."""
