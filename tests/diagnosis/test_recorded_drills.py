@@ -206,3 +206,9 @@ def test_resets_from_a_new_mac_address_prove_no_firewall_at_a_peer_without_raft_
     """The two followers share only API connections, and the old host's keep-alives continue."""
     (finding,) = diagnosed(57540, "at3.wire.whole").alarms
     assert "Another host may have that address" in finding["advice"]
+
+
+def test_frequent_vote_requests_do_not_end_an_mtu_fault_while_tcp_waits_to_retransmit():
+    """The election timeout is 750 ms. The traced leader keeps writing to its blocked socket."""
+    events = [event["event"] for event in diagnosed(57650, "at1.process+wire.whole").events]
+    assert ("server_missing" in events, "server_back" in events) == (True, False)

@@ -173,21 +173,28 @@ def _resumed(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Place |
     """Return the start of the first Raft traffic after the failed attempts that proves delivery.
 
     For a traced sender the proof rests on responses. With a short election timeout, vote requests are just as steady,
-    and prove nothing if they also arrived while attempts timed out or were rejected.
+    and prove nothing if they also arrived while the attempts failed.
     """
     sender, receiver, after = outage.sender, outage.receiver, outage.last
-    is_filtered = outage.of_kind("unanswered") or outage.of_kind("rejected")
-    if is_filtered and (evidence.is_traced(sender) or not evidence.sees_tcp):
-        during = outage.first.time_ns + thresholds.IN_FLIGHT_NS, after.time_ns
-        if evidence.raft_from(receiver, sender).within(*during):
-            if not all(lost.ended for lost in outage.of_kind("unacknowledged")):
-                return None  # a leader keeps sending too, while the responses wait in TCP
-            after = max((after, *(election.place for election in facts.elections if election.candidate == receiver)))
+    during = outage.first.time_ns + thresholds.IN_FLIGHT_NS, after.time_ns
+    if (evidence.is_traced(sender) or not evidence.sees_tcp) and evidence.raft_from(receiver, sender).within(*during):
+        is_filtered = outage.of_kind("unanswered") or outage.of_kind("rejected")
+        if is_filtered and not all(lost.ended for lost in outage.of_kind("unacknowledged")):
+            return None  # a leader keeps sending too, while the responses wait in TCP
+        after = _last_round(receiver, after, facts)
     flows = _proof_of_delivery(sender, receiver, evidence)
     # A new connection's small handshake passes an MTU fault, and its entries may follow only with the next heartbeat.
     least_ns = _SUSTAINED_NS + (evidence.timing.pause_ns if _are_large(outage.failures) else 0)
     starts = [flow.sustained_from(after.time_ns + 1, least_ns) for flow in flows]
     return max(filter(None, starts)) if all(starts) else None
+
+
+def _last_round(name: ServerName, since: Place, facts: ClusterFacts) -> Place:
+    """Return the last vote request of a campaign that continues after a packet; that packet if there is none."""
+    for place in (election.place for election in facts.elections if election.candidate == name):
+        if 0 < place.time_ns - since.time_ns <= facts.timing.campaign_ns:
+            since = place
+    return since
 
 
 def _proof_of_delivery(sender: ServerName, receiver: ServerName, evidence: Evidence) -> list[LifeSigns]:
