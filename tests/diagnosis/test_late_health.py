@@ -2,6 +2,8 @@
 
 import pytest
 
+from raft_dissect import analyze
+from raft_dissect.diagnosis import diagnose_cluster
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
@@ -70,6 +72,17 @@ def test_a_reinstalled_stand_by_is_not_said_to_be_catching_up():
     line = run("health", str(TEST_DATA / "reported" / "reinstalled-standby.health.pcapng.xz")).out
     assert "server 10.77.0.2 has an empty log" in line
     assert "still catching up" not in line
+
+
+@pytest.mark.parametrize(("seconds", "expected"), [(0.5, True), (5.0, False)])
+def test_rejections_prove_no_reinstallation_if_large_requests_wait_in_a_queue(seconds, expected):
+    """The other followers get a request every 0.5 s. Requests of 7 MB that come far less often are old."""
+    (facts,) = analyze(TEST_DATA / "reported" / "reinstalled-standby.health.pcapng.xz").clusters
+    pair, *others = facts.replication
+    pace = pair.heartbeat_seconds._replace(p50=seconds)
+    large = pair._replace(bytes=7_000_000 * pair.requests, heartbeat_seconds=pace)
+    kinds = [finding.kind for finding in diagnose_cluster(facts._replace(replication=(large, *others)))]
+    assert ("empty_log" in kinds) == expected
 
 
 def test_a_removed_member_does_not_claim_that_the_others_have_no_leader():

@@ -11,8 +11,12 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.state.causes import Episode, attempts
 
 if TYPE_CHECKING:
-    from raft_dissect.cluster.facts import ClusterFacts, Rejection, ServerName
+    from collections.abc import Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts, Rejection, ReplicationFact, ServerName
     from raft_dissect.values import Place
+
+_LARGE_BYTES = 1 << 20
 
 
 def ignored_rejections(facts: ClusterFacts, name: ServerName) -> list[Rejection]:
@@ -21,12 +25,20 @@ def ignored_rejections(facts: ClusterFacts, name: ServerName) -> list[Rejection]
     catch_up = next((found for found in reversed(facts.catch_ups) if found.follower == name), None)
     if not (leader and catch_up) or catch_up.term != leader.term or catch_up.snapshot or catch_up.matched is not None:
         return []
-    if not any(pair.entries for pair in facts.replication if (pair.leader, pair.follower) == (leader.leader, name)):
+    pairs = [pair for pair in facts.replication if pair.leader == leader.leader]
+    if not any(pair.follower == name and pair.entries and not _is_queued(pair, pairs) for pair in pairs):
         return []
     own = [found for found in facts.rejections if found.by == name and found.place >= catch_up.place]
     if not own or any((found.rejected, found.last_log_index) != (own[0].rejected, 0) for found in own):
         return []
     return own if own[-1].place.time_ns >= max(own[0].place.time_ns + due_ns, leader.last.time_ns - due_ns) else []
+
+
+def _is_queued(pair: ReplicationFact, pairs: Sequence[ReplicationFact]) -> bool:
+    """Whether large requests come at the pace of the link, not of the heartbeats. They may predate every rejection."""
+    own, others = pair.heartbeat_seconds, [other.heartbeat_seconds for other in pairs if other is not pair]
+    is_slow = own is None or any(other is not None and own.p50 > 2 * other.p95 for other in others)
+    return is_slow and pair.bytes >= _LARGE_BYTES * pair.requests
 
 
 def resent_since(facts: ClusterFacts, name: ServerName) -> Place | None:
