@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 _IMPROBABLE = 10
 """A link delivers this many times its mean number of segments per loss in a row with a probability below 0.005 %."""
 _RECOVERED_SEGMENTS = _IMPROBABLE / thresholds.MIN_LOSS_RATE
-_ORDINARY_LOSS_RATE, _SIGNIFICANCE = 0.005, 0.001
+_ORDINARY_LOSS_RATE, _SIGNIFICANCE = 0.005, 0.002
 """A path through the internet may lose this fraction. A lossy link must be this unlikely at that rate."""
 _CONGESTION_LOSS_RATE = 0.05
 """TCP finds the capacity of a slow link by overflowing its queue, which loses up to about this fraction."""
