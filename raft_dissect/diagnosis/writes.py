@@ -72,6 +72,8 @@ def _committing_ns(facts: ClusterFacts, name: ServerName, clients: ServerActivit
     last_ns = run.latest.place.time_ns
     waits = [(stall.begun.time_ns, (stall.ended or stall.last).time_ns) for stall in facts.commit_stalls]
     behind = {pair.follower for pair in facts.replication if pair.leader == name and pair.behind}
+    if name == facts.vantage:  # there, every response would show
+        behind |= {found.name for found in facts.servers if found.last_seen is None}
     if not waits and facts.end is not None and stalls_commits(facts, name, behind, facts.end):
         # The entry that no quorum has stored may be older than the capture, and its writer still holds the lock.
         waits.append((facts.last_commit.time_ns if facts.last_commit else 0, last_ns))
