@@ -36,6 +36,7 @@ _JUST_BEFORE_NS = 1_000_000_000
 def failed_connections(facts: ClusterFacts) -> Iterator[Finding]:
     """Report servers that could not connect to others."""
     missing = {absence.server for absence in facts.absences if absence.kind != "hung"}
+    missing |= {name for view in facts.hosts for name, probe in view.probes if probe.outcome == "refused"}
     for path in facts.paths:
         if path.receiver in missing:
             continue  # the server's outage explains the failures
