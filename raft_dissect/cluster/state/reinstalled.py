@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _LARGE_BYTES = 1 << 20
+"""A request of this size can take longer to transmit than a heartbeat interval."""
 
 
 def ignored_rejections(facts: ClusterFacts, name: ServerName) -> list[Rejection]:
