@@ -62,4 +62,4 @@ def configure(network: Network, plan: Plan) -> None:
     """Apply the surroundings of a plan to a network that has not been set up yet."""
     around = plan.surroundings
     network.seed, network.tuning, network.paths = plan.seed, around.tuning, around.paths
-    network.mtu, network.is_stateful = around.mtu, around.is_stateful
+    network.mtu, network.is_stateful, network.device = around.mtu, around.is_stateful, around.device

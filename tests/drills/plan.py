@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from tests.drills.situations import SITUATIONS
 from tests.drills.truth import Surroundings
-from tests.support.rig import tuning
+from tests.support.rig import tuning, uplinks
 from tests.support.rig.switch import PATHS
 
 if TYPE_CHECKING:
@@ -226,12 +226,21 @@ def busy(plan: Plan) -> Plan:
     return replace(plan, loaded=True, surroundings=replace(plan.surroundings, write_bytes=size, write_pace=pace))
 
 
+def stacked(plan: Plan) -> Plan:
+    """Move the addresses to a bridge or another device above the network card. An overlay needs a plain link."""
+    around = plan.surroundings
+    needs_hub = plan.routing or plan.scenario in SITUATIONS or around.addressing.startswith(("subnets", "cloud"))
+    kinds = ("bridge", *uplinks.ON_LINK, *(() if needs_hub or around.paths else uplinks.OVERLAYS))
+    return replace(plan, surroundings=replace(around, device=_deal(kinds, plan.seed)))
+
+
 VARIATIONS = {
     "subnets": (in_subnets, "put a router between the members"),
     "tuned": (tuned, "give the hosts unusual kernel settings"),
     "far": (far_apart, "give the network latency, reordering or slight loss"),
     "custom": (customized, "use unusual ports and MTUs, and stateful firewalls"),
     "busy": (busy, "make the writes larger or more frequent"),
+    "stacked": (stacked, "put the addresses on bridges, macvlans, VXLAN or a VPN; tcpdump captures `any`"),
 }
 """The options that change the surroundings, with their help. They apply in this order."""
 

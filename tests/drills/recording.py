@@ -115,8 +115,9 @@ class _Drill:
         finished = threading.Event()
         saboteur = Saboteur(self._cluster, self._situation, finished)
         with ExitStack() as undo:
+            interface = "any" if self._network.device else EDGE
             for host in self._network.hosts:
-                undo.enter_context(self._network.capture(self._scratch / f"all{host}.pcap", EDGE, host))
+                undo.enter_context(self._network.capture(self._scratch / f"all{host}.pcap", interface, host))
             undo.callback(self._network.heal)  # a capture ends with a marker frame, which needs a link
             begin = time.time()
             self._watch(watched, "whole", undo)

@@ -39,6 +39,8 @@ class Surroundings:
     mtu: int = 1500
     is_stateful: bool = False
     """Whether the hosts have a firewall that tracks connections."""
+    device: str = ""
+    """The kind of device that has a host's address, as in `tests/support/rig/uplinks.py`; empty for the card."""
     write_bytes: int = 0
     """The maximum size of the values that a loaded cluster writes; 0 for a timestamp."""
     write_pace: float = 1.0

@@ -9,6 +9,7 @@ import shutil
 import socket
 import struct
 import subprocess
+import sys
 import threading
 from array import array
 from contextlib import ExitStack
@@ -18,6 +19,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
+from tests.support.rig import uplinks
 from tests.support.rig.capturing import Capture
 from tests.support.rig.needs import has_iptables
 from tests.support.rig.switch import PATHS, Switch
@@ -78,6 +80,8 @@ class Network:
         """The MTU of the hosts that are added from now on."""
         self.is_stateful = False
         """Whether those hosts track connections, and drop invalid packets and pings, as hardened firewalls do."""
+        self.device = ""
+        """The kind of device that those hosts have their address on, as in `uplinks`; empty for the network card."""
         self._switched = switched
         self._hosts: list[int] = []
         self._routers: dict[int, int] = {}
@@ -148,10 +152,14 @@ class Network:
         """Connect another host, 1 to 200."""
         namespace, port = self.namespace(host), self.port(host)
         self._make(namespace, self._undo)
-        edge = f"name {EDGE} address {self.mac(host)} mtu {self.mtu} netns {namespace}"
+        card = uplinks.CARD if self.device else EDGE
+        mtu = self.mtu + uplinks.OVERLAY_BYTES * (self.device in uplinks.OVERLAYS)
+        edge = f"name {card} {'' if self.device else f'address {self.mac(host)}'} mtu {mtu} netns {namespace}"
         routes = self._make_subnet(host) if self._has_subnets else []
         joined = self._joined(port, self._bridge(host))
-        self._ip(self.hub, [f"link add {port} mtu {self.mtu} type veth peer {edge}", *joined, f"link set {port} up"])
+        self._ip(self.hub, [f"link add {port} mtu {mtu} type veth peer {edge}", *joined, f"link set {port} up"])
+        if self.device:
+            self._stack(host)
         self._ip(
             namespace,
             [
@@ -167,7 +175,7 @@ class Network:
             self._track_connections(host)
         if self.switch is not None:
             with self.socket(host, socket.AF_INET, socket.SOCK_DGRAM) as asker:
-                _disable_offload(asker, EDGE)
+                _disable_offload(asker, card)
             self.switch.add_port(host, port, self.mac(host))
         self._hosts.append(host)
 
@@ -299,6 +307,19 @@ class Network:
         (folder / "hosts").write_text(f"127.0.0.1 localhost\n{names}")
         (folder / "nsswitch.conf").write_text("passwd: files\ngroup: files\nhosts: files\n")
         (folder / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+
+    def _stack(self, host: int) -> None:
+        """Create `EDGE` above a host's network card."""
+        guest = f"{self.namespace(host)}-guest"
+        self._make(guest, self._undo)
+        lines = uplinks.upper_device(self.device, EDGE, host, self.mac(host), guest)
+        self._ip(self.namespace(host), [*lines, f"link set {EDGE} mtu {self.mtu}"])
+        if self.device == "bridge":
+            self._ip(guest, [f"link set {EDGE} up"])
+        elif self.device == "tun":
+            daemon = subprocess.Popen([*self.command(host), sys.executable, "-I", uplinks.__file__, EDGE])
+            self._undo.callback(daemon.wait)
+            self._undo.callback(daemon.terminate)
 
     def _track_connections(self, host: int) -> None:
         """The rules are in the `mangle` table, which precedes the rules of faults and survives `heal`."""
