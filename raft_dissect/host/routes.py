@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 from contextlib import suppress
+from functools import cache
 from typing import TYPE_CHECKING
 
+from raft_dissect.host.cards import cards, has_carrier
 from raft_dissect.host.counters import conntrack_percent, kernel_counters
 from raft_dissect.host.probes import ip_addresses
 from raft_dissect.util.addresses import canonical
@@ -13,11 +15,9 @@ from raft_dissect.util.addresses import canonical
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from raft_dissect.capture.interfaces.netlink import Neighbour, RouteSocket
+    from raft_dissect.capture.interfaces.netlink import Link, Neighbour, RouteSocket
     from raft_dissect.values.host import HostFacts
 
-_LOWER_UP = 0x10000
-"""IFF_LOWER_UP: the link has a carrier."""
 _LOOPBACK_INDEX = 1
 
 
@@ -28,7 +28,12 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
     links, neighbours = [], []
     with suppress(OSError):
         links, neighbours = routes.links(), routes.neighbours()
-    dead = {link.ifindex for link in links if not link.flags & _LOWER_UP}
+    devices = {link.ifindex: link for link in links}
+
+    @cache
+    def is_dead(ifindex: int) -> bool:
+        return ifindex in devices and not has_carrier(devices[ifindex], links)
+
     own_devices = {*map(routes.device_of, own_hosts)}
     own_links = [link for link in links if link.ifindex in own_devices]
     facts = _with_neighbours(facts, neighbours, [link.mac for link in own_links])
@@ -37,7 +42,7 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
     for member in facts.members:
         hosts = [canonical(host) for host in ip_addresses(member) if "%" not in host]
         found = [route for host in hosts for source in (None, *own_hosts) if (route := routes.route(host, source))]
-        if hosts and all(route.ifindex in dead and not route.is_local for route in found):
+        if hosts and all(not route.is_local and is_dead(route.ifindex) for route in found):
             unrouted[member.address] = bool(found)
         is_routed = on_link.isdisjoint(hosts) and any(route.gateway for route in found)
         is_direct = any(route.is_local or (route.ifindex in own_devices and not route.gateway) for route in found)
@@ -45,14 +50,20 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
             diverted.append(member.address)
         gateways += [route.gateway for route in found if route.gateway]
     return facts._replace(
-        is_loopback_down=_LOOPBACK_INDEX in dead,
+        is_loopback_down=is_dead(_LOOPBACK_INDEX),
         unrouted=tuple(unrouted),
         lacks_carrier=bool(unrouted) and all(unrouted.values()),
         diverted=tuple(diverted),
         silent_gateway=_first_unresolved(gateways, neighbours),
-        counters=next(map(kernel_counters, own_links), None),
+        counters=kernel_counters(_only_card(own_links[0], links)) if own_links else None,
         conntrack_percent=conntrack_percent(),
     )
+
+
+def _only_card(device: Link, links: Sequence[Link]) -> Link:
+    """Return the link whose errors and carrier losses concern a device. Of several cards, any may be unused."""
+    first, *others = cards(device, links)
+    return device if others else first
 
 
 def _first_unresolved(hosts: Sequence[str], neighbours: Sequence[Neighbour]) -> str | None:

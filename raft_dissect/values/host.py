@@ -154,7 +154,7 @@ class StalledHandshake(NamedTuple):
 
 
 class KernelCounters(NamedTuple):
-    """The kernel's totals for the interface that has a server's address, and for its network namespace."""
+    """The kernel's totals for the network card below a server's address, and for its network namespace."""
 
     ifindex: int = 0
     carrier_losses: int = 0

@@ -7,6 +7,8 @@ import sys
 import pytest
 
 from tests.support.rig.network import Network
+from tests.support.rig.uplinks import ON_LINK, OVERLAYS
+from tests.support.rig.waiting import wait_for
 from tests.support.skips import needs_clusters
 
 pytestmark = needs_clusters()
@@ -52,6 +54,25 @@ def test_a_blackhole_route_and_a_pulled_cable_are_told_apart(addressing, form):
         run("ip", "route", "delete", "blackhole", network.ip(3))
         network.partition([1], "link")
         assert run(*inspect) == "[2, 3] True"
+
+
+@pytest.mark.parametrize("device", [*ON_LINK, *OVERLAYS])
+def test_a_pulled_cable_is_noticed_and_counted_below_the_device_that_has_the_address(device):
+    network = Network()
+    network.device = device
+    with network:
+        network.add(1)
+        script = f"{_FACTS}print(*numbers(facts.unrouted), facts.lacks_carrier, facts.counters.carrier_losses)"
+        command = *network.command(1), sys.executable, "-c", script, *(f"{network.ip(n)}:9000" for n in (1, 2))
+
+        def inspect():
+            *state, losses = subprocess.check_output(command, text=True).split()
+            return state, int(losses)
+
+        wait_for("a carrier", lambda: inspect()[0] == ["False"])
+        _, losses = inspect()
+        network.partition([1], "link")
+        wait_for("the lost carrier", lambda: inspect() == (["2", "True"], losses + 1))
 
 
 @pytest.mark.parametrize(("addressing", "form"), [("ipv4", "{}:9000"), ("ipv6", "[{}]:9000")])

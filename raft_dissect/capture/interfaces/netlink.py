@@ -30,6 +30,7 @@ _INTERRUPTED = 0x10
 """NLM_F_DUMP_INTR: the table changed during the dump, which may therefore be incomplete."""
 _DUMP_ATTEMPTS = 10
 _LINK_MAC, _LINK_NAME, _LINK_STATISTICS, _LINK_CARRIER_LOSSES, _NEIGHBOUR_MAC = 1, 3, 23, 48, 2
+_LINK_PARENT, _LINK_MASTER, _LINK_INFO, _LINK_PARENT_NAMESPACE, _INFO_KIND = 5, 10, 18, 37, 1
 _ERROR_COUNTS = slice(32, 40), slice(40, 48)
 """`rx_errors` and `tx_errors` in `struct rtnl_link_stats64`."""
 _DESTINATION, _SOURCE, _OUTPUT_INTERFACE, _GATEWAY, _VIA = 1, 2, 4, 5, 18
@@ -56,6 +57,12 @@ class Link(NamedTuple):
     """How often its link has gone down. Linux counts this since 4.16."""
     errors: int = 0
     """The frames that it failed to receive or to send, not counting those that were dropped on purpose."""
+    kind: str = ""
+    """The driver of a virtual device, such as `bridge`; empty for hardware."""
+    parent: int = 0
+    """The index of the device on which it was created, or of its peer; 0 if this namespace has none."""
+    master: int = 0
+    """The index of the bridge or bond of which it is a port; 0 if it is none."""
 
 
 class Neighbour(NamedTuple):
@@ -171,14 +178,21 @@ class RouteSocket(NetlinkSocket):
 def _link(body: bytes) -> Link:
     hardware, ifindex, flags = _LINK.unpack_from(body)
     statistics = attribute(body, _LINK.size, _LINK_STATISTICS)
+
+    def number(wanted: int) -> int:
+        return int.from_bytes(attribute(body, _LINK.size, wanted), sys.byteorder)
+
     return Link(
         name=os.fsdecode(attribute(body, _LINK.size, _LINK_NAME).rstrip(b"\0")),
         ifindex=ifindex,
         flags=flags,
         hardware=hardware,
         mac=attribute(body, _LINK.size, _LINK_MAC),
-        carrier_losses=int.from_bytes(attribute(body, _LINK.size, _LINK_CARRIER_LOSSES), sys.byteorder),
+        carrier_losses=number(_LINK_CARRIER_LOSSES),
         errors=sum(int.from_bytes(statistics[count], sys.byteorder) for count in _ERROR_COUNTS),
+        kind=os.fsdecode(attribute(attribute(body, _LINK.size, _LINK_INFO), 0, _INFO_KIND).rstrip(b"\0")),
+        parent=0 if attribute(body, _LINK.size, _LINK_PARENT_NAMESPACE) else number(_LINK_PARENT),
+        master=number(_LINK_MASTER),
     )
 
 
