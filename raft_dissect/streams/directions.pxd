@@ -83,6 +83,8 @@ cdef class Direction:
     cdef public long long sent
     cdef public long long sent_end
     cdef public long long recovery_point
+    cdef public long long hole
+    cdef public bint has_copies
     cdef public object zero_window
     cdef public long long timed
     cdef public long long timed_ns

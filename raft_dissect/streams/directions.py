@@ -156,7 +156,9 @@ class Direction:
         "first_position",
         "former",
         "framer",
+        "has_copies",
         "held",
+        "hole",
         "host",
         "hosts",
         "identification",
@@ -251,6 +253,10 @@ class Direction:
         """Position after that packet's data; not greater than `sent` if the data end at `reassembly.next`."""
         self.recovery_point = UNKNOWN
         """Position after all data that had been sent before the latest burst of retransmissions (RFC 6675)."""
+        self.hole = UNKNOWN
+        """Position of the first bytes that the receiver lacked when it last acknowledged later ones (RFC 2018)."""
+        self.has_copies = False
+        """Whether a segment was captured twice. A late copy of a reordered one then fills a hole too."""
         self.zero_window: ZeroWindow | None = None
         """The last zero window."""
         self.sent_last = False
@@ -317,6 +323,9 @@ class Direction:
         is_ahead = self.sent < self.sent_end and position >= self.reassembly.next
         if is_in_burst and (is_ahead or position < self.recovery_point):
             return True
+        # On a local network, even a fast retransmission has the timestamp of the original.
+        if not identification and position == self.hole != self.sent and not self.has_copies:
+            return True
         elapsed_ns = time_ns - self.last_ns if file == self.last_file else 0
         return is_later(identification, stamp, self.identification, self.stamp, elapsed_ns)
 
@@ -326,7 +335,8 @@ class Direction:
         """Record a segment that is out of order or follows a hole; `later` is the result of `is_sent_later`."""
         if later is not False and position < self.timed:
             self.give_up_timing()  # Karn's algorithm: the ACK may be for either transmission
-        if later and stamp != self.stamp:
+        self.has_copies |= not (later or is_new)
+        if later and (stamp != self.stamp or position == self.hole):
             self.recovery_point = self.reassembly.next
         if later or (is_new and later is None):
             self.sent, self.sent_end = position, end

@@ -2,8 +2,8 @@
 
 A packet appears twice if it was captured at two points or mirrored twice, so repeated bytes are not always a
 retransmission. C-Raft servers run on Linux, which increments the IPv4 identification for each packet of a connection
-and sends TCP timestamps. A retransmission advances one of the two, and a capture duplicate does not. If neither is
-available, only a long delay identifies a retransmission.
+and sends TCP timestamps. A retransmission advances one of the two, and a capture duplicate does not. If neither
+advances, only a long delay or the receiver's report of a hole identifies a retransmission.
 """
 
 from __future__ import annotations
@@ -143,8 +143,10 @@ class Transport:
                 direction.give_up_timing()  # the first ACK may be missing from the capture, like its data
             else:
                 direction.end_timing(place.time_ns)
-        if direction.last_loss is not None and segment.reports_duplicate:
-            self._observer.duplicated(direction, segment.sack or 0)
+        if (sack := segment.sack) is not None and not segment.reports_duplicate:
+            direction.hole = direction.reassembly.position(acknowledgement)
+        elif sack is not None and direction.last_loss is not None:
+            self._observer.duplicated(direction, sack)
         waits = direction.unacknowledged
         if waits is not None and waits.is_ended_by(segment, direction.peer, place.time_ns):
             direction.unacknowledged = None

@@ -75,6 +75,7 @@ _ALWAYS = {
     ),
     "member list": ("27007-", "27014-", "35323-", "44031-"),
     "IPv6": (
+        "blocking-switch.follower",
         "lossy-follower.probed",
         "11225-",
         "15100-",
@@ -126,9 +127,6 @@ _ALWAYS = {
 _EXCEPTIONS = {
     "drops": {
         "without its messages, a peer that has moved is only unreachable": ("services/moved-and-partitioned.pcapng",),
-    },
-    "IPv6": {
-        "only IPv4 tells these retransmissions from capture duplicates": ("services/blocking-switch.follower.pcapng",)
     },
 }
 """By law and by reason: the recordings that are known to break it. Each must leave once it obeys."""

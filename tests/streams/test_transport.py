@@ -222,6 +222,19 @@ def test_new_data_may_interrupt_a_burst_of_retransmissions() -> None:
     assert frames_of(run([*opening, *data, *again, *again]), "retransmission") == [7, 9, 10]
 
 
+def test_a_segment_that_fills_a_reported_hole_is_a_retransmission_even_within_one_timestamp() -> None:
+    connection = Connection(*IPV6)
+    opening = [stamped(frame, 100) for frame in connection.opening()]
+    data = [stamped(connection.data(at, DATA[at : at + 100]), 100) for at in (0, 100, 200)]
+    ack = connection.ack(100)
+    third = int.from_bytes(ack[62:66], "big") + 100
+    sack = bytes.fromhex("0101050a") + third.to_bytes(4, "big") + (third + 100).to_bytes(4, "big")
+    with_sack = stamped(ack, 0)[:74] + sack
+    assert frames_of(run([*opening, *data, with_sack, data[1], with_sack, data[1]]), "retransmission") == [8]
+    assert frames_of(run([*opening, *data, ack, data[1]]), "retransmission") == []
+    assert frames_of(run([*opening, *data, data[0], data[2], with_sack, data[1]]), "retransmission") == []
+
+
 def test_without_identification_or_timestamp_only_a_long_delay_within_one_file_counts() -> None:
     connection = Connection()
     last = connection.data(200, DATA[200:300])
