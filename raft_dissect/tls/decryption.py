@@ -16,7 +16,18 @@ from raft_dissect.capture.tshark import TsharkError, TsharkProcess
 from raft_dissect.streams.directions import UNKNOWN
 from raft_dissect.streams.fragments import Fragments
 from raft_dissect.streams.reassembly import Chunk, Reassembly
-from raft_dissect.streams.segments import ACK, FIN, RST, SYN, Fragment, Segment, decode_segment, ports_of, reverse_key
+from raft_dissect.streams.segments import (
+    ACK,
+    FIN,
+    NO_STAMP,
+    RST,
+    SYN,
+    Fragment,
+    Segment,
+    decode_segment,
+    ports_of,
+    reverse_key,
+)
 from raft_dissect.tls import records
 from raft_dissect.tls.keylog import Secrets
 from raft_dissect.tls.rewriting import Positions, rewritten
@@ -114,11 +125,21 @@ class _Decrypted:
         self.acknowledged = UNKNOWN
         self.last = Place(0, 0)
         """The last in-order packet with data."""
+        self.newest: tuple[int, ...] = ()
+        """The position, length, IP identification and TCP timestamp of the last rewritten packet with data."""
         self.fin_given = False
         self.ended = False
         """Whether no more records are sent to tshark."""
         self.failed = False
         """Whether tshark failed to decrypt a record."""
+
+    def is_copy(self, slot: _Slot) -> bool:
+        """Record a packet, and return whether it is a capture duplicate. Filler would pass for a retransmission."""
+        segment, previous = slot.segment, self.newest
+        if not segment.length or (not segment.identification and segment.stamp == NO_STAMP):
+            return False
+        self.newest = slot.position, segment.length, segment.identification, segment.stamp
+        return self.newest == previous
 
     def renumber(self, sequence: int) -> int:
         """Convert a sequence number on the wire to its plaintext position."""
@@ -508,9 +529,10 @@ class Decryption:
         begin = positions.next if positions is not None else slot.position
         results, direction.backlog = [*direction.backlog, *slot.results], []
         payload = b"".join(self._content(result, slot) for result in results)
+        is_copy = direction.is_copy(slot)
         if positions is None and direction.positions is not None:
             begin = direction.positions.base
-        elif not payload and positions is not None:
+        elif not payload and positions is not None and not is_copy:
             begin, payload = self._without_new_plaintext(slot, positions)
         fin = direction.fin != UNKNOWN and (direction.ended or slot.next >= direction.fin)
         fin = fin and (bool(segment.flags & FIN) or not direction.fin_given)

@@ -253,8 +253,12 @@ def _is_overheard(outage: Outage, evidence: Evidence) -> bool:
 
 
 def _is_in_backoff(failure: Unreached, evidence: Evidence) -> bool:
-    """Whether a Raft link first shows in retransmissions so far apart that several must have preceded the capture."""
-    return _is_rare(failure) and evidence.raft_from(failure.sender, failure.receiver).first_from(0) == failure.place
+    """Whether a Raft link first shows in retransmissions so far apart that several must have preceded the capture.
+
+    The failure begins at the last copy of a packet that was captured on several interfaces.
+    """
+    first = evidence.raft_from(failure.sender, failure.receiver).first_from(0) if _is_rare(failure) else None
+    return first is not None and 0 <= failure.place.time_ns - first.time_ns < thresholds.IN_FLIGHT_NS
 
 
 def _is_rare(failure: Unreached) -> bool:
