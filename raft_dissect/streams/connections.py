@@ -49,6 +49,7 @@ class Connection:
         "is_on_wire",
         "is_traceroute",
         "lingers",
+        "reply_wait",
         "reset",
         "there",
     )
@@ -86,6 +87,8 @@ class Connection:
         """Whether real (not synthesized) packets have carried data of this connection."""
         self.is_traceroute = False
         """Whether the SYN has so low a TTL that it need not reach its destination."""
+        self.reply_wait = 0
+        """For how many more packets the slow path waits for the first one of `back`, to read its link header."""
 
     def note_origin(self, segment: Segment) -> None:
         """Mark both streams as synthesized from the first synthesized packet until the next real one."""
@@ -166,6 +169,8 @@ class Connection:
             direction.reassembly.framer = direction.framer if direction.may_reorder else None
         if self.ignored:
             there.fast_mode = back.fast_mode = IGNORED
+        elif self.reply_wait:
+            return
         elif self._is_open and _is_steady(there) and _is_steady(back) and there.key != back.key and not self._is_probed:
             there.fast_mode = IN_ORDER if there.framer.allows_fast_path else NO_DATA
             back.fast_mode = IN_ORDER if back.framer.allows_fast_path else NO_DATA

@@ -33,6 +33,9 @@ cdef class Engine:
     cdef _take_events(self)
     cdef _count_diagnostic(self, diagnostic)
 
+    @cython.locals(known=Direction, connection=Connection)
+    cdef _with_headers(self, packet, Segment segment)
+
     @cython.locals(direction=Direction, connection=Connection, flags=int)
     cdef _segment(self, Segment segment, place)
 

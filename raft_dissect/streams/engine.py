@@ -14,6 +14,7 @@ from raft_dissect.streams.directions import UNKNOWN, Direction, Host, within_pay
 from raft_dissect.streams.fastpath import NEVER, FastPath
 from raft_dissect.streams.fragments import Fragments
 from raft_dissect.streams.framing import FramerOptions
+from raft_dissect.streams.link import COOKED
 from raft_dissect.streams.notices import Notices
 from raft_dissect.streams.observer import Observer
 from raft_dissect.streams.payload import Samples
@@ -66,6 +67,8 @@ MAX_HELD = 32 * 1024 * 1024
 """Maximum total bytes that all streams may buffer while they wait for missing data."""
 MAX_CONNECTIONS = 50_000
 """Maximum number of tracked connections, at about 4 KiB each. A port scan opens many empty ones."""
+_REPLY_PACKETS = 32
+"""TCP sends ten segments without an ACK, and a capture of `any` may have each three times."""
 
 _new_tuple = tuple.__new__  # twice as fast as the constructor of a named tuple
 _MAX_TICKS = 3000
@@ -373,11 +376,7 @@ class Engine:
         if isinstance(found, Fragment):
             found = self._fragments.segment(found, packet)
         if isinstance(found, Segment):
-            is_first = found.key not in self._directions
-            is_traceroute = (is_first or found.flags & RST) and self._senders.feed(packet, found, is_first=is_first)
-            self._segment(found, _new_tuple(Place, (packet.time_ns, packet.frame, packet.file)))
-            if is_traceroute:
-                self._directions[found.key].connection.is_traceroute = True
+            self._with_headers(packet, found)
         elif found is not None:
             self.statistics.skipped[found] += 1
             self._notices.feed(packet)
@@ -399,6 +398,24 @@ class Engine:
             self.statistics.malformed += 1
         elif diagnostic.kind == "unfinished":
             self.statistics.unfinished += 1
+
+    def _with_headers(self, packet: Packet, segment: Segment) -> None:
+        """Process a segment, and what the headers below it show about its sender."""
+        known = self._directions.get(segment.key)
+        is_first = known is None
+        is_traceroute = (is_first or segment.flags & RST) and self._senders.feed(packet, segment, is_first=is_first)
+        if known is not None and known.connection.reply_wait:
+            known.connection.reply_wait -= 1
+            if known is known.connection.back:
+                known.connection.reply_wait = 0
+                self._senders.feed_reply(packet)
+        self._segment(segment, _new_tuple(Place, (packet.time_ns, packet.frame, packet.file)))
+        if is_traceroute:
+            self._directions[segment.key].connection.is_traceroute = True
+        if is_first and packet.link_type in COOKED:
+            connection = self._directions[segment.key].connection
+            connection.reply_wait = _REPLY_PACKETS
+            connection.update_fast_mode()
 
     def _segment(self, segment: Segment, place: Place) -> None:
         direction, flags = self._directions.get(segment.key), segment.flags

@@ -34,6 +34,9 @@ OFFSETS: dict[str, tuple[int, int]] = {
     "linux_sll2": (20, 0),
 }
 """The offsets of the network header and of the ethertype (if any), by link type."""
+COOKED = {113: (2, 6), 276: (8, 12)}
+"""The link types of Linux's device `any`, with the offsets of the hardware type and of the sender's address."""
+_ETHERNET_DEVICE = b"\x00\x01"
 
 Network = tuple[int, int]
 """The offset of a header, and its ethertype."""
@@ -51,6 +54,20 @@ def network_layer(link_type: int, data: bytes) -> Network | str:
     if link == "linux_sll2":
         return (20, int.from_bytes(data[:2], "big")) if len(data) >= 20 else _CUT
     return ip_by_version(data, 4 if link in ("null", "loop") else 0)
+
+
+def macs(link_type: int, data: bytes) -> tuple[bytes, bytes]:
+    """Return a frame's source and destination MAC address. Each is empty if the link header lacks it."""
+    if link_type not in COOKED:
+        return (data[6:12], data[:6]) if LINK_TYPES.get(link_type) == "ethernet" else (b"", b"")
+    hardware_at, source_at = COOKED[link_type]
+    return data[source_at : source_at + 6] if data.startswith(_ETHERNET_DEVICE, hardware_at) else b"", b""
+
+
+def is_untagged(link_type: int, offset: int) -> bool:
+    """Whether a network header at `offset` directly follows a link header that has MAC addresses."""
+    link = LINK_TYPES[link_type]
+    return (link == "ethernet" or link_type in COOKED) and offset == OFFSETS[link][0]
 
 
 def ethernet(data: bytes, offset: int) -> Network | str:

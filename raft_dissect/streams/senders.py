@@ -1,6 +1,7 @@
 """Record what the link and IP headers of a packet show about its sender: its MAC address and its distance.
 
-Only the first packet of each connection and the resets are examined, so established connections cost nothing.
+Only the first packet of each connection and the resets are examined, so established connections cost nothing. A
+capture of `any` has no destination MAC addresses. There, the first packet in the other direction shows the next hop.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.observed.hardware import Claim
 from raft_dissect.observed.hops import INITIAL_TTLS, Delivery
-from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, network_layer
+from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, is_untagged, macs, network_layer
 from raft_dissect.streams.segments import RST, SYN, host_of, host_text, ports_of
 from raft_dissect.util.bounded import put
 from raft_dissect.values import Place
@@ -19,8 +20,6 @@ if TYPE_CHECKING:
     from raft_dissect.streams.segments import Segment
     from raft_dissect.values import Packet
 
-_ETHERNET = 1
-_ETHERNET_HEADER = 14
 _TRACEROUTE_TTL = 30
 """The highest TTL that `traceroute` and `mtr` try by default."""
 _MAX_TRACEROUTES = 1000
@@ -31,12 +30,14 @@ _LAYOUTS = {ETHERTYPE_IPV4: (8, 12, 4), ETHERTYPE_IPV6: (7, 8, 16)}
 class _OuterHeader(NamedTuple):
     """The outermost IP header of a packet."""
 
-    offset: int
+    is_untagged: bool
     ttl: int
     source: bytes
     destination: bytes
     source_mac: bytes
     """Empty unless the link is Ethernet."""
+    destination_mac: bytes
+    """Also empty in a capture of `any`."""
 
 
 class Senders:
@@ -54,13 +55,19 @@ class Senders:
             return False
         if segment.flags & SYN:
             self._observed.hardware.confirm(host_text(host_of(segment.key)), packet.time_ns)
-        if header and header.source_mac and header.offset == _ETHERNET_HEADER:
+        if header and header.source_mac and header.is_untagged:
             self._note_macs(header, packet, segment)
         if ttl is None or ttl > _TRACEROUTE_TTL or segment.flags != SYN:
             self._traceroutes.pop(segment.key, None)  # its port may be reused
             return False
         put(self._traceroutes, segment.key, None, _MAX_TRACEROUTES)
         return True
+
+    def feed_reply(self, packet: Packet) -> None:
+        """Learn from a connection's first packet in the other direction, if the capture has no destination MACs."""
+        header = _outer_header(packet)
+        if header and header.is_untagged:
+            self._note_next_hop(header.source, header.source_mac, packet)
 
     def is_traceroute(self, key: bytes) -> bool:
         """Whether the latest connection with a `Segment.key` began with the SYN of a traceroute."""
@@ -91,14 +98,18 @@ class Senders:
         """Learn MAC addresses from a connection, whose ARP reply may predate the capture."""
         place, mac = Place(packet.time_ns, packet.frame, packet.file), header.source_mac.hex(":")
         self._observed.hardware.note_sent(mac, host_text(header.destination))
-        # An interface without ARP addresses every frame to itself.
-        if host_text(header.destination) not in self._observed.hardware.claims and packet.data[:6] != header.source_mac:
-            self.claim(header.destination, packet.data[:6], place, is_unsolicited=False)
+        if header.destination_mac != header.source_mac:  # an interface without ARP addresses every frame to itself
+            self._note_next_hop(header.destination, header.destination_mac, packet)
         # A reset may come from any host that wrongly receives the packets for this address.
         if header.ttl in INITIAL_TTLS and not segment.flags & RST and any(header.source_mac):
             host, sources = host_text(header.source), self._observed.sources
             if sources.mac_of(host) != mac:
                 sources.note(host, Claim(place, mac, is_unsolicited=False))
+
+    def _note_next_hop(self, host: bytes, mac: bytes, packet: Packet) -> None:
+        """Record the MAC address to which the packets for a host go, unless one is known."""
+        if host_text(host) not in self._observed.hardware.claims:
+            self.claim(host, mac, Place(packet.time_ns, packet.frame, packet.file), is_unsolicited=False)
 
 
 def _outer_header(packet: Packet) -> _OuterHeader | None:
@@ -108,5 +119,5 @@ def _outer_header(packet: Packet) -> _OuterHeader | None:
         return None
     offset, (ttl_at, source_at, size) = found[0], _LAYOUTS[found[1]]
     addresses = data[offset + source_at : offset + source_at + 2 * size]
-    mac = data[6:12] if packet.link_type == _ETHERNET else b""
-    return _OuterHeader(offset, data[offset + ttl_at], addresses[:size], addresses[size:], mac)
+    ends = addresses[:size], addresses[size:], *macs(packet.link_type, data)
+    return _OuterHeader(is_untagged(packet.link_type, offset), data[offset + ttl_at], *ends)

@@ -33,6 +33,9 @@ _SAMPLE_SIZE = 10
 _LARGE_ID = 2**32
 """Larger ids can be found in messages by their bytes alone."""
 
+_MOVES = ("address-changed", "moved")
+"""Nothing responds at the old address, so only destination MAC addresses show whose it was. `any` lacks them."""
+
 _ALWAYS = {
     "prefix": (
         "commits-what-is-lost",
@@ -84,6 +87,7 @@ _ALWAYS = {
         "peer-drops-arp",
         "routing-loop",
     ),
+    "any": ("9112-", "24126-", "57540-", "ends-in-backoff", "tls13-cowsql", "virtual-address-slow-timers"),
     "drops": (
         "drops-long-packets",
         "s9-canon0.18.1+cowsql",
@@ -127,6 +131,14 @@ _ALWAYS = {
 _EXCEPTIONS = {
     "drops": {
         "without its messages, a peer that has moved is only unreachable": ("services/moved-and-partitioned.pcapng",),
+    },
+    "any": {
+        "only destination MAC addresses show that packets go to the wrong host": (
+            "drills/20246-go-clear-3-address-changed-follower-ipv4-list-late15/at2.wire.late.pcap",
+            "drills/48831-go-clear-4-address-changed-follower-ipv4-50ms-late15/at1.wire.late.pcap",
+            "services/route-via-peer.pcapng",
+            "services/stale-neighbour.at2.pcapng",
+        )
     },
 }
 """By law and by reason: the recordings that are known to break it. Each must leave once it obeys."""
@@ -219,6 +231,16 @@ def test_ipv6_gives_the_verdict_of_ipv4(capture, tmp_path):
     blocks = rewriting.read(ROOT / capture)
     before, after = stated(blocks, tmp_path / "ipv4"), stated(rewriting.over_ipv6(blocks), tmp_path / "ipv6")
     assert_renamed(before, after, rewriting.ipv6_host)
+
+
+@pytest.mark.parametrize("capture", cases("any"))
+def test_a_capture_of_all_interfaces_gives_the_verdict_of_one_interface(capture, tmp_path):
+    blocks = rewriting.read(ROOT / capture)
+    before, after = stated(blocks, tmp_path / "one"), stated(rewriting.from_all_interfaces(blocks), tmp_path / "any")
+    if any(part in capture for part in _MOVES):
+        assert_vaguer(after, before)
+    else:
+        assert_renamed(before, after, str)
 
 
 def _rotation(items):

@@ -21,7 +21,8 @@ if TYPE_CHECKING:
 _SECTION, _INTERFACE, _STATISTICS, _PACKET, _SECRETS = 0x0A0D0D0A, 1, 5, 6, 10
 _NANOSECONDS = files.option(9, b"\x09")
 _IPV4, _ARP, _IPV6 = b"\x08\x00", b"\x08\x06", b"\x86\xdd"
-_LINK_HEADERS = {1: (14, 12), 101: (0, None), 276: (20, 0)}
+_ETHERNET, _RAW, _COOKED = 1, 101, 276
+_LINK_HEADERS = {_ETHERNET: (14, 12), _RAW: (0, None), _COOKED: (20, 0)}
 """By link type: the size of the header, and the offset of its EtherType."""
 _CONTEXT = 24
 """More bytes than an id or an address with its port has."""
@@ -77,6 +78,22 @@ def with_drops(blocks: Sequence[Block], begin_ns: int, end_ns: int) -> list[Bloc
 
 def without_keys(blocks: Sequence[Block]) -> list[Block]:
     return [block for block in blocks if block.type != _SECRETS]
+
+
+def from_all_interfaces(blocks: Sequence[Block]) -> list[Block]:
+    """What `tcpdump -i any` writes on a host with a bridge: each frame twice, and without its destination MAC."""
+    rewritten = []
+    for block in blocks:
+        if block.type == _INTERFACE and block.body.startswith(struct.pack("<H", _ETHERNET)):
+            rewritten.append(block._replace(body=struct.pack("<H", _COOKED) + block.body[2:]))
+        elif block.type == _PACKET and block.link == _ETHERNET:
+            link, ethertype, data = _split(block)
+            devices = (2, 3) if any(link[6:12]) else (2,)  # plaintext has no MAC address, and is written once
+            headers = (struct.pack(">2s2xIHBB8s", ethertype, device, 1, 0, 6, link[6:12]) for device in devices)
+            rewritten += [block._replace(body=header + data, link=_COOKED) for header in headers]
+        else:
+            rewritten.append(block)
+    return rewritten
 
 
 def hosts(blocks: Sequence[Block]) -> set[str]:
