@@ -9,8 +9,8 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.interfaces.netlink import Link
 
-_UP, _LOOPBACK, _LOWER_UP = 0x1, 0x8, 0x10000
-"""IFF_ bits. The last means that the link has a carrier."""
+_LOOPBACK, _LOWER_UP = 0x8, 0x10000
+"""IFF_ bits. The second means that the link has a carrier."""
 _ON_PARENT = frozenset({"vlan", "macvlan", "macvtap", "ipvlan", "macsec"})
 _TUNNELS = frozenset({"tun", "wireguard", "vxlan", "geneve", "gre", "gretap", "ipip", "sit", "xfrm", "openvswitch"})
 """Their packets may leave through any card."""
@@ -29,7 +29,7 @@ def cards(device: Link, links: Sequence[Link]) -> set[Link]:
     elif device.kind == "bridge":
         lower = [link for link in outward if link.master == device.ifindex]
     elif device.kind in _TUNNELS:
-        lower = [link for link in outward if link.flags & (_UP | _LOOPBACK) == _UP and link.kind not in _INTERNAL]
+        lower = [link for link in outward if link.is_up and not link.flags & _LOOPBACK and link.kind not in _INTERNAL]
     else:
         return {device}
     others = [link for link in links if link != device]

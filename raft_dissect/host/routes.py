@@ -7,6 +7,7 @@ from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING
 
+from raft_dissect.capture.interfaces.netlink import LOOPBACK_INDEX
 from raft_dissect.host.cards import cards, has_carrier
 from raft_dissect.host.counters import conntrack_percent, kernel_counters
 from raft_dissect.host.probes import ip_addresses
@@ -17,8 +18,6 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.interfaces.netlink import Link, Neighbour, RouteSocket
     from raft_dissect.values.host import HostFacts
-
-_LOOPBACK_INDEX = 1
 
 
 def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str]) -> HostFacts:
@@ -50,7 +49,7 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
             diverted.append(member.address)
         gateways += [route.gateway for route in found if route.gateway]
     return facts._replace(
-        is_loopback_down=is_dead(_LOOPBACK_INDEX),
+        is_loopback_down=is_dead(LOOPBACK_INDEX),
         unrouted=tuple(unrouted),
         lacks_carrier=bool(unrouted) and all(unrouted.values()),
         diverted=tuple(diverted),

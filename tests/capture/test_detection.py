@@ -149,13 +149,28 @@ def test_interfaces_are_those_that_lead_to_the_members(
     assert (found.interfaces, found.ports) == (interfaces, ports)
 
 
+@pytest.mark.parametrize(
+    ("own", "peer", "setting"),
+    [
+        ("0.0.0.0", "10.0.0.2", "neigh add 10.0.0.2 lladdr 02:00:00:00:00:09 dev w0 nud stale"),
+        ("0.0.0.0", "10.9.0.2", "route add 10.9.0.0/24 nexthop via 10.0.0.254 nexthop via 10.1.0.254"),
+        ("10.1.0.1", "10.9.0.2", "route add 10.9.0.0/24 via 10.0.0.254"),
+    ],
+    ids=["ARP on both", "multipath", "own address"],
+)
+def test_interfaces_on_which_a_peer_may_only_arrive_are_captured_too(own, peer, setting, start, tmp_path):
+    start("shop", files=[raft_directory(tmp_path, ["10.1.0.1:9000", f"{peer}:9000"])], listen=[(own, 9000)])
+    networks.ip(setting)
+    assert detect_sources().interfaces == ["v0", "w0"]
+
+
 @pytest.mark.parametrize(("peer_port", "ports"), [(9000, [9000]), (9002, None)])
 def test_without_a_member_list_the_connections_show_the_peers(
     peer_port: int, ports: list[int] | None, start: Start, tmp_path: Path
 ) -> None:
     start("shop", files=[raft_directory(tmp_path, ())], listen=[OWN], connect=[("10.1.0.2", peer_port)])
     found = detect_sources()
-    assert (found.interfaces, found.ports, found.members) == (["w0"], ports, None)
+    assert (found.interfaces, found.ports, found.members) == (["v0", "w0"], ports, None)
 
 
 def test_interfaces_are_looked_up_in_the_network_namespace_of_the_server(start: Start, tmp_path: Path) -> None:

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.capture.detection.selection import select_server, title
 from raft_dissect.capture.detection.servers import find_servers
 from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.interfaces.namespaces import has_other_network, network_of
-from raft_dissect.capture.interfaces.netlink import RouteSocket
+from raft_dissect.capture.interfaces.netlink import LOOPBACK_INDEX, RouteSocket
 from raft_dissect.capture.interfaces.sources import ANY
 from raft_dissect.capture.processes.finding import WILDCARDS, program_of
 from raft_dissect.capture.processes.succession import FollowedServer
-from raft_dissect.util.addresses import is_literal
+from raft_dissect.util.addresses import canonical, is_literal
 from raft_dissect.util.units import counted
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ class Sources(NamedTuple):
     namespace: int | None
     """The PID of a process whose network namespace contains the interfaces; None for our own namespace."""
     interfaces: list[str]
-    """The interfaces that lead to the server's peers, or `any` if no peer is known or a peer has no route."""
+    """The interfaces between the server and its peers, or `any` if no peer is known or a peer has no route."""
     ports: list[int] | None
     """The Raft ports of the server and its peers; None if they are not certain."""
 
@@ -103,9 +103,27 @@ def _interfaces(server: LocalServer, ports: Collection[int] | None, routes: Rout
     found = [routes.route(peer) for peer in peers]
     # Policy routing may send the responses on an accepted connection through another interface.
     found += [routes.route(ends.remote[0], ends.local[0]) for ends in connections if ends.remote[0] in peers]
-    names = {link.ifindex: link.name for link in routes.links()}
+    links = routes.links()
+    names = {link.ifindex: link.name for link in links}
     interfaces = {names.get(route.ifindex, ANY) if route else ANY for route in found}
-    return sorted(interfaces) if interfaces and ANY not in interfaces else [ANY]
+    if not interfaces or ANY in interfaces:
+        return [ANY]
+    own = {ends.local[0] for ends in server.sockets if ends.local[1] in server.ports} - WILDCARDS
+    inbound = _inbound(peers, own, routes)
+    return sorted(interfaces | {link.name for link in links if link.ifindex in inbound and link.is_up})
+
+
+def _inbound(peers: Collection[str], own: Collection[str], routes: RouteSocket) -> set[int]:
+    """Return the devices on which the peers' packets may arrive, whichever device leads to them.
+
+    Linux answers ARP requests on every interface, and accepts packets for all its addresses on each.
+    """
+    devices = {routes.device_of(host) or LOOPBACK_INDEX for host in own}
+    devices.update(*map(routes.parallel_devices, peers))
+    with suppress(OSError):
+        hosts = {*map(canonical, peers)}
+        devices.update(entry.ifindex for entry in routes.neighbours() if entry.mac and canonical(entry.host) in hosts)
+    return devices - {LOOPBACK_INDEX}
 
 
 def _is_own(server: LocalServer, host: str, port: int, routes: RouteSocket) -> bool:

@@ -13,8 +13,6 @@ from raft_dissect.capture.interfaces.ring_scan import LINK_ETHERNET, LINK_RAW, W
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-_UP = 1
-"""IFF_UP of linux/if.h."""
 _LINK_GROUP = 1
 """RTMGRP_LINK of linux/rtnetlink.h."""
 _WILDCARDS = frozenset("*?[")
@@ -53,8 +51,10 @@ class Devices:
     def now(self) -> dict[str, Device]:
         self._forget_changes()
         return {
-            name: Device(name, ifindex, bool(flags & _UP), LINK_ETHERNET if hardware in WITH_ETHERNET else LINK_RAW)
-            for name, ifindex, flags, hardware, *_ in self._socket.links()
+            link.name: Device(
+                link.name, link.ifindex, link.is_up, LINK_ETHERNET if link.hardware in WITH_ETHERNET else LINK_RAW
+            )
+            for link in self._socket.links()
         }
 
     def close(self) -> None:

@@ -15,13 +15,16 @@ from typing import TYPE_CHECKING, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+LOOPBACK_INDEX = 1
 _HEADER = struct.Struct("=IHHII")
 _LINK = struct.Struct("=xxHiI4x")
 """`struct ifinfomsg`: hardware type, index and flags."""
 _ROUTE = struct.Struct("=BBB4xBI")
 """`struct rtmsg`: family, prefix lengths of destination and source, type and flags."""
-_NEIGHBOUR = struct.Struct("=B7xH2x")
-"""`struct ndmsg`: family and state."""
+_NEIGHBOUR = struct.Struct("=B3xiH2x")
+"""`struct ndmsg`: family, index of the device and state."""
+_NEXT_HOP = struct.Struct("=H2xi")
+"""`struct rtnexthop`: length and index of the device."""
 _ATTRIBUTE = struct.Struct("=HH")
 _INTEGER = struct.Struct("=i")
 _ERROR, _DONE, _GET_LINK, _GET_ROUTE, _GET_NEIGHBOUR = 2, 3, 18, 26, 30
@@ -33,9 +36,11 @@ _LINK_MAC, _LINK_NAME, _LINK_STATISTICS, _LINK_CARRIER_LOSSES, _NEIGHBOUR_MAC = 
 _LINK_PARENT, _LINK_MASTER, _LINK_INFO, _LINK_PARENT_NAMESPACE, _INFO_KIND = 5, 10, 18, 37, 1
 _ERROR_COUNTS = slice(32, 40), slice(40, 48)
 """`rx_errors` and `tx_errors` in `struct rtnl_link_stats64`."""
-_DESTINATION, _SOURCE, _OUTPUT_INTERFACE, _GATEWAY, _VIA = 1, 2, 4, 5, 18
+_DESTINATION, _SOURCE, _OUTPUT_INTERFACE, _GATEWAY, _MULTIPATH, _VIA = 1, 2, 4, 5, 9, 18
 _FAMILY_BYTES, _IPV4_BYTES = 2, 4
 """`struct rtvia` has a family before the address, because an IPv4 route can have an IPv6 gateway."""
+_UP = 1
+"""IFF_UP of linux/if.h."""
 _LOCAL = 2
 _TABLE_ENTRY = 0x2000
 """RTM_F_FIB_MATCH: return the matching entry, which names the device of a local address instead of loopback."""
@@ -64,6 +69,11 @@ class Link(NamedTuple):
     master: int = 0
     """The index of the bridge or bond of which it is a port; 0 if it is none."""
 
+    @property
+    def is_up(self) -> bool:
+        """Whether the device is enabled, with or without a carrier."""
+        return bool(self.flags & _UP)
+
 
 class Neighbour(NamedTuple):
     """A host on a local link."""
@@ -75,6 +85,7 @@ class Neighbour(NamedTuple):
     """Whether the MAC address is configured, so that it is never resolved."""
     is_unresolved: bool
     """Whether the kernel's requests for the MAC address have failed, or still await a response."""
+    ifindex: int
 
 
 class Route(NamedTuple):
@@ -141,6 +152,16 @@ class RouteSocket(NetlinkSocket):
         entry = self._route(address, None, _TABLE_ENTRY)
         return entry.ifindex if entry and entry.is_local else None
 
+    def parallel_devices(self, destination: str) -> list[int]:
+        """The indexes of the devices of a multipath route; empty if the destination has only one next hop."""
+        hops = attribute(self._look_up(destination, None, _TABLE_ENTRY), _ROUTE.size, _MULTIPATH)
+        found = []
+        while hops:
+            length, ifindex = _NEXT_HOP.unpack_from(hops)
+            found.append(ifindex)
+            hops = hops[_aligned(length) :]
+        return found
+
     def neighbours(self) -> list[Neighbour]:
         """The entries of the ARP and IPv6 neighbour tables; raises OSError."""
         return [
@@ -149,14 +170,16 @@ class RouteSocket(NetlinkSocket):
                 attribute(body, _NEIGHBOUR.size, _NEIGHBOUR_MAC),
                 bool(state & _PERMANENT),
                 bool(state & (_INCOMPLETE | _FAILED)),
+                ifindex,
             )
             for _, body in self._request(_GET_NEIGHBOUR, _DUMP, bytes(_NEIGHBOUR.size))
-            for family, state in [_NEIGHBOUR.unpack_from(body)]
+            for family, ifindex, state in [_NEIGHBOUR.unpack_from(body)]
             if family in (socket.AF_INET, socket.AF_INET6)
             if not state & _NO_ARP  # an interface without ARP gives every neighbour its own MAC address
         ]
 
-    def _route(self, destination: str, source: str | None, flags: int) -> Route | None:
+    def _look_up(self, destination: str, source: str | None, flags: int) -> bytes:
+        """The kernel's message about a route; empty if there is none."""
         family = socket.AF_INET6 if ":" in destination else socket.AF_INET
         try:
             packed = socket.inet_pton(family, destination)
@@ -164,9 +187,12 @@ class RouteSocket(NetlinkSocket):
             request = _ROUTE.pack(family, bits, bits if source else 0, 0, flags) + _packed(_DESTINATION, packed)
             if source:
                 request += _packed(_SOURCE, socket.inet_pton(family, source))
-            body = self.query(_GET_ROUTE, request)
+            return self.query(_GET_ROUTE, request)
         except OSError:
-            return None
+            return b""
+
+    def _route(self, destination: str, source: str | None, flags: int) -> Route | None:
+        body = self._look_up(destination, source, flags)
         interface = attribute(body, _ROUTE.size, _OUTPUT_INTERFACE)
         if not interface:
             return None
