@@ -64,11 +64,21 @@ class _Address:
 
     def taken(self) -> Rebinding | None:
         """Return the period in which the MAC addresses suggest that another host has the address."""
-        if not self._claims:
+        if not self._claims or self._has_two_interfaces():
             return None
         foreign = self._two_macs(), self._peer_mac()
         candidates = [self._new_mac(), *(foreign if any(foreign) and not self._is_routed() else ())]
         return max(filter(None, candidates), key=lambda found: found.is_proven, default=None)
+
+    def _has_two_interfaces(self) -> bool:
+        """Whether any second MAC address may be the host's own: Linux replies to ARP on each of its interfaces.
+
+        The failures must have a better explanation, which is that a competitor announced each peer's address.
+        """
+        evidence = self._evidence
+        peers = {failure.sender if failure.receiver == self._name else failure.receiver for failure in self._failures}
+        are_taken = (any(_is_challenged(host, evidence) for host in evidence.hosts(peer)) for peer in peers)
+        return bool(peers) and not _is_challenged(self._host, evidence) and all(are_taken)
 
     def _is_routed(self) -> bool:
         """Whether packets for the address go to a router, whose MAC address says nothing about who holds it.
@@ -412,6 +422,12 @@ def _best_claims(host: str, evidence: Evidence) -> list[Claim]:
 
 def _changes(claims: Sequence[Claim]) -> list[Claim]:
     return [claim for before, claim in pairwise(claims) if claim.mac != before.mac]
+
+
+def _is_challenged(host: str, evidence: Evidence) -> bool:
+    """Whether an address was announced for another MAC address than the first that it had or sent from."""
+    claims = sorted((*evidence.source_claims(host)[:1], *evidence.claims(host)))
+    return any(claim.is_unsolicited and claim.mac != claims[0].mac for claim in claims)
 
 
 def _is_taken_back(claims: Sequence[Claim]) -> bool:
