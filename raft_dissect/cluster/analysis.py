@@ -55,7 +55,7 @@ from raft_dissect.wire import table
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from raft_dissect.cluster.facts import LeaderUnknownCause, PathFact, ServerName
+    from raft_dissect.cluster.facts import Election, LeaderUnknownCause, PathFact, ServerName
     from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.cluster.leadership.leader_term import LeaderTerm
     from raft_dissect.cluster.leadership.timeouts import ElectionTimeout
@@ -298,7 +298,7 @@ class Analysis:
             rejections=self._rejections(since_ns),
             snapshots=self.replication.snapshots(end, awaited_ns),
             transfers=self.transfers.transfers(elections, leaderships, end, awaited_ns),
-            configurations=self.membership.history.facts(since_ns),
+            configurations=self.membership.history.facts(_with_campaigns(since_ns, elections if concludes else ())),
             traffic=traffic,
             replication=replicated(progresses, end, _shortest_round_trips(paths)) if counted else (),
             catch_ups=mark_unread(catch_ups(progresses, since_ns), unread),
@@ -457,6 +457,12 @@ def _named(found: Iterable[tuple[Server, Server, Rejection]]) -> tuple[Rejection
         is_same = names == (rejection.by, rejection.of)
         named.append(rejection if is_same else rejection._replace(by=names[0], of=names[1]))
     return tuple(sorted(named, key=attrgetter("place")))
+
+
+def _with_campaigns(since_ns: int | None, elections: Sequence[Election]) -> int | None:
+    """Extend a poll's period to its failed elections, which only the candidate's role at that time may explain."""
+    failed = (election.place.time_ns for election in elections if election.outcome != "won")
+    return None if since_ns is None else min([since_ns, *failed])
 
 
 def _shortest_round_trips(paths: Iterable[PathFact]) -> dict[tuple[ServerName, ServerName], float]:

@@ -212,3 +212,8 @@ def test_frequent_vote_requests_do_not_end_an_mtu_fault_while_tcp_waits_to_retra
     """The election timeout is 750 ms. The traced leader keeps writing to its blocked socket."""
     events = [event["event"] for event in diagnosed(57650, "at1.process+wire.whole").events]
     assert ("server_missing" in events, "server_back" in events) == (True, False)
+
+
+def test_the_vote_requests_of_a_spare_stay_explained_after_more_changes_of_membership():
+    (folder,) = (TEST_DATA / "drills").glob("57835-*")
+    assert not judge_view(folder, TRUTHS[folder], TRUTHS[folder].views[0], commands=COMMANDS)[0].false
