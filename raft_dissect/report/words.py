@@ -86,7 +86,7 @@ LEADER_UNKNOWN: dict[str, str] = {
     "voter_has_leader": "a voter reports a leader, whose heartbeats are not in the capture",
     "unreadable": "the last leader's messages could not be decoded",
     "dropped": "the capture dropped packets",
-    "one_way": "the capture has only one direction of each connection",
+    "one_way": "the capture lacks one direction of the connections",
 }
 _ABSENCES: dict[str, str] = {
     "down": "down: process not running",

@@ -38,7 +38,7 @@ LEADER_UNKNOWN: dict[LeaderUnknownCause, tuple[str, str]] = {
     "one_place": ("no leader is visible from this server, but the others may have one", "capture on another server"),
     "voter_has_leader": ("a voter reports a leader, whose heartbeats are not in the capture", "capture at that voter"),
     "dropped": ("the capture dropped packets", "give it more CPU time, or use `live` with a larger --ring-size"),
-    "one_way": ("the capture has only one direction of each connection", "capture both directions"),
+    "one_way": ("the capture lacks one direction of the connections", "capture both directions"),
     "unreadable": ("the last leader's messages could not be read", "capture without gaps"),
 }
 """Maps each cause of an unknown leader to a description, and to advice on capturing the leader's traffic."""

@@ -195,6 +195,25 @@ def test_dropped_packets_only_make_the_verdict_vaguer(capture, tmp_path):
     assert_vaguer(poorer, stated(blocks, tmp_path / "whole"))
 
 
+@pytest.mark.parametrize(
+    ("capture", "host"),
+    [
+        ("0104-*/at2.wire.*", "10.77.0.3"),
+        ("0126-*/at2.wire.*", "10.77.0.3"),
+        ("0821-*/at1.wire.*", "10.77.0.4"),
+        ("16148-*/at1.wire.late.*", "fd77::7"),
+    ],
+)
+def test_a_healthy_peer_whose_packets_arrive_on_another_interface_only_makes_the_verdict_vaguer(
+    capture, host, tmp_path
+):
+    (path,) = (TEST_DATA / "drills").glob(capture)
+    blocks = rewriting.read(path)
+    poorer = rewriting.without_sender(blocks, host)
+    assert len(poorer) < len(blocks)
+    assert_vaguer(stated(poorer, tmp_path / "poorer"), stated(blocks, tmp_path / "whole"))
+
+
 def test_a_leader_whose_exit_fell_into_dropped_packets_is_not_hung():
     found = Statements(TEST_DATA / "reported" / "exit-during-drops.pcapng.xz").findings
     assert [finding.kind for finding in found if finding.severity != "note"] == ["server_down"]

@@ -101,7 +101,7 @@ class LeaderUnknown(NamedTuple):
     - `voter_has_leader`: a voter refused its vote because it has a leader.
     - `unreadable`: the last leader's traffic could not be decoded for most of the period.
     - `dropped`: the capture dropped packets.
-    - `one_way`: the capture has only one direction of each connection.
+    - `one_way`: the capture lacks one direction of each connection, or all packets from one server.
     """
 
     @property

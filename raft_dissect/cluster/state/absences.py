@@ -25,6 +25,7 @@ from raft_dissect.cluster.state.down import closed_port, stopped
 from raft_dissect.cluster.state.handshakes import locked_out
 from raft_dissect.cluster.state.hosts import inspected, refuses_while_running
 from raft_dissect.cluster.state.losses import is_lossy
+from raft_dissect.cluster.state.observable import bypasses_capture
 from raft_dissect.cluster.state.observer import Observers
 from raft_dissect.cluster.state.partitions import cut_off
 from raft_dissect.cluster.state.quorum import quorum
@@ -66,6 +67,8 @@ def absences(facts: ClusterFacts, outages: Sequence[Outage], evidence: Evidence,
     refusing = {failure.receiver for failure in facts.unreached if failure.kind == "refused"}
     found: list[Absence] = []
     for name in dict.fromkeys((*_suspects(facts, evidence), *(episode.server for episode in on_links))):
+        if name not in by_end and bypasses_capture(name, evidence):
+            continue  # only retransmissions can show that it has failed
         closed = closed_port(name, evidence) if name in refusing else None
         closed = closed or (evidence.end if refuses_while_running(facts, name) else None)
         judged = partial(_judged, observers, closed, evidence.end)

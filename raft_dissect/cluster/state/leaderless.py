@@ -12,7 +12,7 @@ from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.hosts import has_no_quorum, is_unreachable, sole_leader
 from raft_dissect.cluster.state.losses import is_lossy
-from raft_dissect.cluster.state.observable import observable
+from raft_dissect.cluster.state.observable import bypasses_capture, observable
 from raft_dissect.cluster.state.quorum import possible_successors, quorum, shortages
 from raft_dissect.cluster.state.visibility import is_refused_for_leader
 from raft_dissect.values import Place
@@ -90,12 +90,17 @@ class _Periods:
         self._blinding = [a for a in facts.absences if a.server in observers or a.evidence == "isolated"]
         """The absences during which the observer may have been at fault."""
         self._misaddressed = _misaddressed(facts)
+        listeners = {listener for _, listener, _ in evidence.contacts} if evidence else ()
+        self._lacks_a_sender = evidence is not None and any(bypasses_capture(name, evidence) for name in listeners)
+        """Whether the capture would not show the heartbeats of some server."""
 
     def judge(self, gap: Leaderless, doubt: LeaderUnknownCause | None) -> Leaderless | LeaderUnknownCause:
         """Return the period if it was leaderless, and otherwise the reason why that is unknown."""
         is_open = gap.ended_by == "capture_end"
         if is_open and any(self._proves_no_quorum(view, gap) for view in self._facts.hosts):
             return _since_sole_voter_stopped(self._facts, gap)
+        if self._lacks_a_sender:
+            return "one_way"
         if is_open and any(view.is_outsider or is_unreachable(self._facts, view) for view in self._facts.hosts):
             # A member that has never heard from a leader lists itself as a voter, although the others may not.
             has_joined = all(view.facts.term or view.facts.configuration_index for view in self._facts.hosts)

@@ -95,11 +95,11 @@ def observable_attempts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts
     if facts.silences and not facts.estimated:
         facts = facts._replace(silences=tuple(s for s in facts.silences if not _awaits_reassembly(s, facts, evidence)))
     tried = {silence.follower for silence in facts.silences} | {failure.receiver for failure in facts.unreached}
-    if hidden := {name for name in tried if _bypasses_capture(name, 0, evidence)}:
+    if hidden := {name for name in tried if bypasses_capture(name, evidence)}:
         facts = facts._replace(
             silences=tuple(silence for silence in facts.silences if silence.follower not in hidden),
             unreached=tuple(
-                lost for lost in facts.unreached if not _bypasses_capture(lost.receiver, lost.last.time_ns, evidence)
+                lost for lost in facts.unreached if not bypasses_capture(lost.receiver, evidence, lost.last.time_ns)
             ),
         )
     return _without_dropped(facts, evidence) if evidence.has_drops else facts
@@ -121,14 +121,17 @@ def _awaits_reassembly(silence: Silence, facts: ClusterFacts, evidence: Evidence
     return evidence.raft_from(silence.follower, silence.leader).first_from(since_ns) is not None
 
 
-def _bypasses_capture(name: ServerName, since_ns: int, evidence: Evidence) -> bool:
-    """Whether a host without a captured packet acknowledged data after `since_ns`, as with an asymmetric route.
+def bypasses_capture(name: ServerName, evidence: Evidence, since_ns: int = 0) -> bool:
+    """Whether a host without a captured packet responded after `since_ns`, as it can through another interface.
 
-    Without ACKs, TCP sends no new data after its first retransmission timeout. A traced process does keep writing.
+    A handshake needs its SYN-ACK. Without ACKs, TCP sends no new data after its first retransmission timeout, although
+    a traced process keeps writing.
     """
-    if not evidence.sees_tcp or evidence.packets(name).first_from(0) or evidence.lifecycle:
+    if not evidence.sees_tcp or evidence.packets(name).first_from(0):
         return False
-    return evidence.raft_to(name).sustained_from(since_ns, evidence.timing.following_ns) is not None
+    flows = () if evidence.lifecycle else (evidence.raft_to(name), evidence.at_port(name, "sent"))
+    is_acknowledging = any(flow.sustained_from(since_ns, evidence.timing.following_ns) for flow in flows)
+    return is_acknowledging or evidence.at_port(name, "accepted").first_from(since_ns) is not None
 
 
 def may_be_local(failure: Unreached, facts: ClusterFacts) -> bool:

@@ -9,7 +9,7 @@ import gzip
 import lzma
 import re
 import struct
-from ipaddress import IPv4Address, IPv6Address
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import TYPE_CHECKING, NamedTuple
 
 from tests.support.build import capture_files as files
@@ -78,6 +78,18 @@ def with_drops(blocks: Sequence[Block], begin_ns: int, end_ns: int) -> list[Bloc
 
 def without_keys(blocks: Sequence[Block]) -> list[Block]:
     return [block for block in blocks if block.type != _SECRETS]
+
+
+def without_sender(blocks: Sequence[Block], host: str) -> list[Block]:
+    """Remove a host's TCP packets, as if they arrived on another interface."""
+    sources = {_IPV4: slice(12, 16), _IPV6: slice(8, 24)}
+
+    def is_sent(block: Block) -> bool:
+        _, ethertype, data = _split(block) if block.type == _PACKET else (b"", b"", b"")
+        is_tcp = ethertype in sources and data[9 if ethertype == _IPV4 else 6] == _TCP
+        return is_tcp and data[sources[ethertype]] == ip_address(host).packed
+
+    return [block for block in blocks if not is_sent(block)]
 
 
 def from_all_interfaces(blocks: Sequence[Block]) -> list[Block]:
