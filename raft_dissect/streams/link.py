@@ -64,12 +64,6 @@ def macs(link_type: int, data: bytes) -> tuple[bytes, bytes]:
     return data[source_at : source_at + 6] if data.startswith(_ETHERNET_DEVICE, hardware_at) else b"", b""
 
 
-def is_untagged(link_type: int, offset: int) -> bool:
-    """Whether a network header at `offset` directly follows a link header that has MAC addresses."""
-    link = LINK_TYPES[link_type]
-    return (link == "ethernet" or link_type in COOKED) and offset == OFFSETS[link][0]
-
-
 def ethernet(data: bytes, offset: int) -> Network | str:
     """Locate the network header after the Ethernet header at `offset`."""
     return _after_tags(data, offset + 12)

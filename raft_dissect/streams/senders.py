@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.observed.hardware import Claim
 from raft_dissect.observed.hops import INITIAL_TTLS, Delivery
-from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, is_untagged, macs, network_layer
+from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, macs, network_layer
 from raft_dissect.streams.segments import RST, SYN, host_of, host_text, ports_of
 from raft_dissect.util.bounded import put
 from raft_dissect.values import Place
@@ -30,7 +30,6 @@ _LAYOUTS = {ETHERTYPE_IPV4: (8, 12, 4), ETHERTYPE_IPV6: (7, 8, 16)}
 class _OuterHeader(NamedTuple):
     """The outermost IP header of a packet."""
 
-    is_untagged: bool
     ttl: int
     source: bytes
     destination: bytes
@@ -55,7 +54,7 @@ class Senders:
             return False
         if segment.flags & SYN:
             self._observed.hardware.confirm(host_text(host_of(segment.key)), packet.time_ns)
-        if header and header.source_mac and header.is_untagged:
+        if header and header.source_mac:
             self._note_macs(header, packet, segment)
         if ttl is None or ttl > _TRACEROUTE_TTL or segment.flags != SYN:
             self._traceroutes.pop(segment.key, None)  # its port may be reused
@@ -65,8 +64,7 @@ class Senders:
 
     def feed_reply(self, packet: Packet) -> None:
         """Learn from a connection's first packet in the other direction, if the capture has no destination MACs."""
-        header = _outer_header(packet)
-        if header and header.is_untagged:
+        if header := _outer_header(packet):
             self._note_next_hop(header.source, header.source_mac, packet)
 
     def is_traceroute(self, key: bytes) -> bool:
@@ -120,4 +118,4 @@ def _outer_header(packet: Packet) -> _OuterHeader | None:
     offset, (ttl_at, source_at, size) = found[0], _LAYOUTS[found[1]]
     addresses = data[offset + source_at : offset + source_at + 2 * size]
     ends = addresses[:size], addresses[size:], *macs(packet.link_type, data)
-    return _OuterHeader(is_untagged(packet.link_type, offset), data[offset + ttl_at], *ends)
+    return _OuterHeader(data[offset + ttl_at], *ends)
