@@ -173,6 +173,17 @@ def test_inside_tls_a_lag_stays_reported_after_it_has_ended(tmp_path, sent_to_3)
     assert health(file).state == "healthy"
 
 
+def test_inside_tls_steady_writes_are_no_snapshots_although_another_follower_gets_them_in_lumps(tmp_path):
+    script, index = Script(), 1
+    for step in (*range(160), *range(168, 328)):
+        script.at(50 * step).append(1, 2, 2, (2, index), PAGE).result(2, 1, 2, index + 1)
+        if index % 8 == 0:
+            script.append(1, 3, 2, (2, index - 7), *[PAGE] * 8).result(3, 1, 2, index + 1)
+        index += 1
+    script.at(50 * 334).append(1, 2, 2, (2, index)).result(2, 1, 2, index)
+    assert not analyze(written(tmp_path / "c.pcap", sealed(script.packets(), None))).estimated[0].backlogs
+
+
 def test_inside_tls_a_catch_up_outlasts_its_connection():
     findings = analyze(TEST_DATA / "latency" / "catch-up-then-restart.pcap.xz").findings
     assert {("slow_catch_up", "10.77.0.2"), ("server_restarted", "10.77.0.2")} <= {

@@ -214,7 +214,7 @@ def _lone_transfers(
     if len(large) < _MIN_SNAPSHOTS:
         return []
     others = [other for other in links if other is not link]
-    theirs = [burst for other in others for burst in other.bursts()]
+    theirs = [other.bursts() for other in others]
     # A follower that is away is sent nothing, whatever the others need.
     responses = LifeSigns((other.reverse.responses.timeline() for other in others if other.reverse), end_ns)
 
@@ -228,10 +228,14 @@ def _lone_transfers(
     return lone if lone[0].first.time_ns - lone[1].last.time_ns <= 2 * _SNAPSHOT_TIMEOUT_NS else []
 
 
-def _is_alike(burst: Burst, other: Burst) -> bool:
-    """Whether another follower received a similar amount at about the same time, as is normal for log entries."""
-    apart_ns = max(other.first.time_ns - burst.last.time_ns, burst.first.time_ns - other.last.time_ns)
-    return apart_ns <= LASTING_NS and 4 * other.bytes >= burst.bytes
+def _is_alike(burst: Burst, others: Sequence[Burst]) -> bool:
+    """Whether another follower received a similar amount at about the same time, as is normal for log entries.
+
+    Packet loss splits that follower's traffic into many bursts, whose total then matches.
+    """
+    first_ns, last_ns = burst.first.time_ns - LASTING_NS, burst.last.time_ns + LASTING_NS
+    sizes = [other.bytes for other in others if other.first.time_ns <= last_ns and first_ns <= other.last.time_ns]
+    return 4 * max(sizes, default=0) >= burst.bytes or 2 * sum(sizes) >= burst.bytes
 
 
 def _of_bursts(link: EncryptedLink, evidence: BacklogEvidence, latest_first: Sequence[Burst]) -> Backlog:
