@@ -45,6 +45,7 @@ class Senders:
     def __init__(self, observed: Observations) -> None:
         self._observed = observed
         self._traceroutes: dict[bytes, None] = {}  # the keys of the latest SYNs with a low TTL
+        self._sees_resolution = False  # whether ARP or neighbour discovery passes the capture filter
 
     def feed(self, packet: Packet, segment: Segment, *, is_first: bool) -> bool:
         """Learn from a connection's first packet or from a reset, and return whether it is a SYN of a traceroute."""
@@ -72,7 +73,11 @@ class Senders:
         return key in self._traceroutes
 
     def claim(self, host: bytes, mac: bytes, place: Place, *, is_unsolicited: bool) -> None:
-        """Record that a packet tied an IP address to a MAC address. Addresses of all zeros are ignored."""
+        """Record that ARP or neighbour discovery tied an IP address to a MAC address."""
+        self._sees_resolution = True
+        self._claim(host, mac, place, is_unsolicited=is_unsolicited)
+
+    def _claim(self, host: bytes, mac: bytes, place: Place, *, is_unsolicited: bool) -> None:
         if any(host) and any(mac):
             claim = Claim(place, mac.hex(":"), is_unsolicited)
             self._observed.changes += self._observed.hardware.note(host_text(host), claim)
@@ -105,9 +110,9 @@ class Senders:
                 sources.note(host, Claim(place, mac, is_unsolicited=False))
 
     def _note_next_hop(self, host: bytes, mac: bytes, packet: Packet) -> None:
-        """Record the MAC address to which the packets for a host go, unless one is known."""
-        if host_text(host) not in self._observed.hardware.claims:
-            self.claim(host, mac, Place(packet.time_ns, packet.frame, packet.file), is_unsolicited=False)
+        """Record the MAC address to which the packets for a host go. Only without ARP does this show a change."""
+        if not self._sees_resolution or host_text(host) not in self._observed.hardware.claims:
+            self._claim(host, mac, Place(packet.time_ns, packet.frame, packet.file), is_unsolicited=False)
 
 
 def _outer_header(packet: Packet) -> _OuterHeader | None:

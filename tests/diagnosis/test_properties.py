@@ -214,6 +214,13 @@ def test_a_healthy_peer_whose_packets_arrive_on_another_interface_only_makes_the
     assert_vaguer(stated(poorer, tmp_path / "poorer"), stated(blocks, tmp_path / "whole"))
 
 
+@pytest.mark.parametrize("rewrite", [rewriting.only_tcp, rewriting.in_vlan])
+def test_an_address_that_another_host_took_shows_without_arp_and_on_a_trunk(rewrite, tmp_path):
+    blocks = rewriting.read(TEST_DATA / "reported" / "virtual-address-slow-timers.pcap.xz")
+    found = stated(rewrite(blocks), tmp_path / "rewritten").findings
+    assert [finding.kind for finding in found if finding.severity != "note"] == ["address_conflict"]
+
+
 def test_a_leader_whose_exit_fell_into_dropped_packets_is_not_hung():
     found = Statements(TEST_DATA / "reported" / "exit-during-drops.pcapng.xz").findings
     assert [finding.kind for finding in found if finding.severity != "note"] == ["server_down"]

@@ -24,6 +24,7 @@ _IPV4, _ARP, _IPV6 = b"\x08\x00", b"\x08\x06", b"\x86\xdd"
 _ETHERNET, _RAW, _COOKED = 1, 101, 276
 _LINK_HEADERS = {_ETHERNET: (14, 12), _RAW: (0, None), _COOKED: (20, 0)}
 """By link type: the size of the header, and the offset of its EtherType."""
+_VLAN_TAG = b"\x81\x00\x00\x07"
 _CONTEXT = 24
 """More bytes than an id or an address with its port has."""
 _ICMP, _TCP, _ICMPV6 = 1, 6, 58
@@ -82,14 +83,28 @@ def without_keys(blocks: Sequence[Block]) -> list[Block]:
 
 def without_sender(blocks: Sequence[Block], host: str) -> list[Block]:
     """Remove a host's TCP packets, as if they arrived on another interface."""
-    sources = {_IPV4: slice(12, 16), _IPV6: slice(8, 24)}
+    return [block for block in blocks if _tcp_source(block) != ip_address(host).packed]
 
-    def is_sent(block: Block) -> bool:
-        _, ethertype, data = _split(block) if block.type == _PACKET else (b"", b"", b"")
-        is_tcp = ethertype in sources and data[9 if ethertype == _IPV4 else 6] == _TCP
-        return is_tcp and data[sources[ethertype]] == ip_address(host).packed
 
-    return [block for block in blocks if not is_sent(block)]
+def only_tcp(blocks: Sequence[Block]) -> list[Block]:
+    """What the filter `port 9000` leaves: no ARP and no ICMP."""
+    return [block for block in blocks if block.type != _PACKET or _tcp_source(block)]
+
+
+def in_vlan(blocks: Sequence[Block]) -> list[Block]:
+    """What a capture on a trunk holds."""
+    return [
+        block._replace(body=block.body[:12] + _VLAN_TAG + block.body[12:]) if block.link == _ETHERNET else block
+        for block in blocks
+    ]
+
+
+def _tcp_source(block: Block) -> bytes:
+    """The source address of a TCP packet; empty for any other block."""
+    _, ethertype, data = _split(block) if block.type == _PACKET else (b"", b"", b"")
+    if ethertype == _IPV4 and data[9] == _TCP:
+        return data[12:16]
+    return data[8:24] if ethertype == _IPV6 and data[6] == _TCP else b""
 
 
 def from_all_interfaces(blocks: Sequence[Block]) -> list[Block]:
