@@ -23,6 +23,8 @@ class Claim(NamedTuple):
 
     Replies are weaker evidence, because a host may reply from each of its interfaces.
     """
+    is_reply: bool = False
+    """Whether the packet was a reply. If it was neither that nor unsolicited, it was merely sent to that address."""
 
 
 class HardwareAddresses:

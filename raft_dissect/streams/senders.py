@@ -46,6 +46,7 @@ class Senders:
         self._observed = observed
         self._traceroutes: dict[bytes, None] = {}  # the keys of the latest SYNs with a low TTL
         self._sees_resolution = False  # whether ARP or neighbour discovery passes the capture filter
+        self._next_hops: dict[bytes, bytes] = {}  # by the addresses of a sender and a receiver
 
     def feed(self, packet: Packet, segment: Segment, *, is_first: bool) -> bool:
         """Learn from a connection's first packet or from a reset, and return whether it is a SYN of a traceroute."""
@@ -66,7 +67,7 @@ class Senders:
     def feed_reply(self, packet: Packet) -> None:
         """Learn from a connection's first packet in the other direction, if the capture has no destination MACs."""
         if header := _outer_header(packet):
-            self._note_next_hop(header.source, header.source_mac, packet)
+            self._note_next_hop(header.destination, header.source, header.source_mac, packet)
 
     def is_traceroute(self, key: bytes) -> bool:
         """Whether the latest connection with a `Segment.key` began with the SYN of a traceroute."""
@@ -75,11 +76,11 @@ class Senders:
     def claim(self, host: bytes, mac: bytes, place: Place, *, is_unsolicited: bool) -> None:
         """Record that ARP or neighbour discovery tied an IP address to a MAC address."""
         self._sees_resolution = True
-        self._claim(host, mac, place, is_unsolicited=is_unsolicited)
+        self._claim(host, mac, place, is_unsolicited=is_unsolicited, is_reply=not is_unsolicited)
 
-    def _claim(self, host: bytes, mac: bytes, place: Place, *, is_unsolicited: bool) -> None:
+    def _claim(self, host: bytes, mac: bytes, place: Place, *, is_unsolicited: bool, is_reply: bool) -> None:
         if any(host) and any(mac):
-            claim = Claim(place, mac.hex(":"), is_unsolicited)
+            claim = Claim(place, mac.hex(":"), is_unsolicited, is_reply)
             self._observed.changes += self._observed.hardware.note(host_text(host), claim)
 
     def _note_delivery(self, header: _OuterHeader, segment: Segment) -> int | None:
@@ -102,17 +103,23 @@ class Senders:
         place, mac = Place(packet.time_ns, packet.frame, packet.file), header.source_mac.hex(":")
         self._observed.hardware.note_sent(mac, host_text(header.destination))
         if header.destination_mac != header.source_mac:  # an interface without ARP addresses every frame to itself
-            self._note_next_hop(header.destination, header.destination_mac, packet)
+            self._note_next_hop(header.source, header.destination, header.destination_mac, packet)
         # A reset may come from any host that wrongly receives the packets for this address.
         if header.ttl in INITIAL_TTLS and not segment.flags & RST and any(header.source_mac):
             host, sources = host_text(header.source), self._observed.sources
             if sources.mac_of(host) != mac:
                 sources.note(host, Claim(place, mac, is_unsolicited=False))
 
-    def _note_next_hop(self, host: bytes, mac: bytes, packet: Packet) -> None:
-        """Record the MAC address to which the packets for a host go. Only without ARP does this show a change."""
-        if not self._sees_resolution or host_text(host) not in self._observed.hardware.claims:
-            self._claim(host, mac, Place(packet.time_ns, packet.frame, packet.file), is_unsolicited=False)
+    def _note_next_hop(self, sender: bytes, host: bytes, mac: bytes, packet: Packet) -> None:
+        """Record the MAC address to which the packets for a host go.
+
+        Without ARP, only this shows a change. It must be the same sender's, because another may use a gateway.
+        """
+        has_changed = not self._sees_resolution and self._next_hops.get(sender + host, mac) != mac
+        put(self._next_hops, sender + host, mac)
+        if has_changed or host_text(host) not in self._observed.hardware.claims:
+            place = Place(packet.time_ns, packet.frame, packet.file)
+            self._claim(host, mac, place, is_unsolicited=False, is_reply=False)
 
 
 def _outer_header(packet: Packet) -> _OuterHeader | None:

@@ -72,7 +72,7 @@ def test_neighbour_discovery_ties_ipv6_addresses_to_mac_addresses():
     for number, frame in enumerate(frames, 1):
         engine.feed(Packet(time_ns=number, frame=number, link_type=1, data=frame, original_length=len(frame)))
     claims = engine.observations.hardware.claims["fd00::2"]
-    assert [claim[1:] for claim in claims] == [("02:00:00:00:00:03", True), ("02:00:00:00:00:aa", False)]
+    assert [claim[1:3] for claim in claims] == [("02:00:00:00:00:03", True), ("02:00:00:00:00:aa", False)]
 
 
 def test_a_moved_server_is_shown_at_its_new_address_when_only_arp_requests_fail(tmp_path):

@@ -61,6 +61,7 @@ _ALWAYS = {
         "brief-syn-rule",
         "drops-long-packets",
         "excluded-by-icmp.probed",
+        "forwarding-member",
         "frozen-sole-voter",
         "gone-and-restarting",
         "leader-path-blocked",

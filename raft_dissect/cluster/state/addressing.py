@@ -71,14 +71,20 @@ class _Address:
         return max(filter(None, candidates), key=lambda found: found.is_proven, default=None)
 
     def _has_two_interfaces(self) -> bool:
-        """Whether any second MAC address may be the host's own: Linux replies to ARP on each of its interfaces.
+        """Whether the other MAC addresses may be the host's own: Linux replies to ARP on each of its interfaces.
 
-        The failures must have a better explanation, which is that a competitor announced each peer's address.
+        They have announced nothing and reset no handshake. Every failed attempt to reach the address came from a host
+        whose own address was taken. Without such an attempt, their replies must have been captured.
         """
-        evidence = self._evidence
-        peers = {failure.sender if failure.receiver == self._name else failure.receiver for failure in self._failures}
-        are_taken = (any(_is_challenged(host, evidence) for host in evidence.hosts(peer)) for peer in peers)
-        return bool(peers) and not _is_challenged(self._host, evidence) and all(are_taken)
+        evidence, rivals = self._evidence, _rivals(self._host, self._evidence)
+        if not rivals or any(claim.is_unsolicited for claim in rivals):
+            return False
+        senders = {failure.sender for failure in self._failures if failure.receiver == self._name}
+        is_reset = evidence.opened_from(self._host, "brief").first_from(rivals[0].place.time_ns) is not None
+        are_harmless = (
+            (_is_challenged(name, evidence) for name in senders) if senders else (claim.is_reply for claim in rivals)
+        )
+        return not is_reset and all(are_harmless)
 
     def _is_routed(self) -> bool:
         """Whether packets for the address go to a router, whose MAC address says nothing about who holds it.
@@ -424,10 +430,15 @@ def _changes(claims: Sequence[Claim]) -> list[Claim]:
     return [claim for before, claim in pairwise(claims) if claim.mac != before.mac]
 
 
-def _is_challenged(host: str, evidence: Evidence) -> bool:
-    """Whether an address was announced for another MAC address than the first that it had or sent from."""
-    claims = sorted((*evidence.source_claims(host)[:1], *evidence.claims(host)))
-    return any(claim.is_unsolicited and claim.mac != claims[0].mac for claim in claims)
+def _rivals(host: str, evidence: Evidence) -> list[Claim]:
+    """Return the claims for other MAC addresses than the one that a host first sent from, or else first had."""
+    claims = evidence.claims(host)
+    return [claim for own in (evidence.source_claims(host) or claims)[:1] for claim in claims if claim.mac != own.mac]
+
+
+def _is_challenged(name: ServerName, evidence: Evidence) -> bool:
+    """Whether a server's address was announced for another MAC address."""
+    return any(claim.is_unsolicited for host in evidence.hosts(name) for claim in _rivals(host, evidence))
 
 
 def _is_taken_back(claims: Sequence[Claim]) -> bool:
