@@ -33,7 +33,7 @@ cdef class Engine:
     cdef _take_events(self)
     cdef _count_diagnostic(self, diagnostic)
 
-    @cython.locals(known=Direction, connection=Connection)
+    @cython.locals(known=Direction, opened=Direction, connection=Connection)
     cdef _with_headers(self, packet, Segment segment)
 
     @cython.locals(direction=Direction, connection=Connection, flags=int)

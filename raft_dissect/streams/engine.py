@@ -410,10 +410,12 @@ class Engine:
                 known.connection.reply_wait = 0
                 self._senders.feed_reply(packet)
         self._segment(segment, _new_tuple(Place, (packet.time_ns, packet.frame, packet.file)))
-        if is_traceroute:
-            self._directions[segment.key].connection.is_traceroute = True
-        if is_first and packet.link_type in COOKED:
-            connection = self._directions[segment.key].connection
+        opened = self._directions.get(segment.key) if is_first else None  # a memory limit may have dropped it
+        if opened is None:
+            return
+        connection = opened.connection
+        connection.is_traceroute = bool(is_traceroute)
+        if packet.link_type in COOKED and not connection.ignored:  # the fast path skips ignored ones regardless
             connection.reply_wait = _REPLY_PACKETS
             connection.update_fast_mode()
 

@@ -75,6 +75,22 @@ def test_neighbour_discovery_ties_ipv6_addresses_to_mac_addresses():
     assert [claim[1:3] for claim in claims] == [("02:00:00:00:00:03", True), ("02:00:00:00:00:aa", False)]
 
 
+@pytest.mark.parametrize(
+    ("link_type", "header"),
+    [(113, "0000 {device} 0006 {mac} 0000 86dd"), (276, "86dd 0000 00000002 {device} 00 06 {mac} 0000")],
+)
+@pytest.mark.parametrize(("device", "expected"), [("0001", "02:00:00:00:00:aa"), ("0304", None)], ids=["ether", "lo"])
+def test_in_a_capture_of_all_interfaces_the_response_shows_the_next_hop(link_type, header, device, expected):
+    engine = Engine()
+    for number, (ends, ports, mac) in enumerate(
+        [(("fd00::1", "fd00::2"), (50000, 9000), FIRST), (("fd00::2", "fd00::1"), (9000, 50000), SECOND)], 1
+    ):
+        ack = struct.pack(">HHIIBBH4x", *ports, 1, 1, 0x50, 0x10, 500)
+        frame = bytes.fromhex(header.format(device=device, mac=mac.hex())) + ethernet(ipv6(*ends, ack))[14:]
+        engine.feed(Packet(time_ns=number, frame=number, link_type=link_type, data=frame, original_length=len(frame)))
+    assert engine.observations.hardware.mac_of("fd00::2") == expected
+
+
 def test_a_moved_server_is_shown_at_its_new_address_when_only_arp_requests_fail(tmp_path):
     _, capture = view("5118", "at2.process+wire.late", tmp_path)
     assert "is now at 10.77.0.103," in findings(capture)["server_moved"]["text"]
