@@ -67,7 +67,7 @@ class Observer:
             self._ends(direction, observed, segment, End(place, by_client, is_reset=not flags & FIN))
             observed.is_over |= bool(flags & RST) or direction.peer.fin != UNKNOWN
         elif flags & ACK and observed.accepted is None and direction.connection.client is not None:
-            observed.accepted = place
+            observed.accepted = None if _is_challenge(direction, segment) else place
         elif flags & SYN and observed.accepted is not None:
             observed.is_half_open |= place.time_ns - observed.accepted.time_ns >= _SYN_TIMEOUT_NS
         elif not by_client and segment.sack is not None and not segment.reports_duplicate:
@@ -268,6 +268,12 @@ def _is_other_protocol(direction: Direction, response: bytes) -> bool:
     """Whether the response to a ClientHello starts with neither a TLS handshake record nor an alert."""
     is_start = direction.first_position == direction.reassembly.origin
     return is_start and bool(response) and response[0] not in (HANDSHAKE, ALERT)
+
+
+def _is_challenge(direction: Direction, segment: Segment) -> bool:
+    """Whether a SYN met the socket of an earlier connection, which acknowledges its own old data (RFC 5961, 4)."""
+    is_bare = segment.flags == ACK and not segment.length and direction is not direction.connection.client
+    return is_bare and direction.peer.reassembly.is_far(segment.acknowledgement)
 
 
 def _is_ahead(direction: Direction, observed: ObservedConnection, segment: Segment) -> bool:
