@@ -54,15 +54,17 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
         lacks_carrier=bool(unrouted) and all(unrouted.values()),
         diverted=tuple(diverted),
         silent_gateway=_first_unresolved(gateways, neighbours),
-        counters=kernel_counters(_only_card(own_links[0], links)) if own_links else None,
+        counters=kernel_counters(_with_card(own_links[0], links)) if own_links else None,
         conntrack_percent=conntrack_percent(),
     )
 
 
-def _only_card(device: Link, links: Sequence[Link]) -> Link:
-    """Return the link whose errors and carrier losses concern a device. Of several cards, any may be unused."""
-    first, *others = cards(device, links)
-    return device if others else first
+def _with_card(device: Link, links: Sequence[Link]) -> Link:
+    """Return a device's only card, with the errors of both. Of several cards, any may be unused."""
+    card, *others = cards(device, links)
+    if others or card == device:
+        return device
+    return card._replace(errors=card.errors + device.errors)  # a lost carrier may propagate, and would count twice
 
 
 def _first_unresolved(hosts: Sequence[str], neighbours: Sequence[Neighbour]) -> str | None:
