@@ -100,7 +100,7 @@ class _Periods:
         if is_open and any(self._proves_no_quorum(view, gap) for view in self._facts.hosts):
             return _since_sole_voter_stopped(self._facts, gap)
         if self._lacks_a_sender:
-            return "one_way"
+            return doubt or "one_way"
         if is_open and any(view.is_outsider or is_unreachable(self._facts, view) for view in self._facts.hosts):
             # A member that has never heard from a leader lists itself as a voter, although the others may not.
             has_joined = all(view.facts.term or view.facts.configuration_index for view in self._facts.hosts)
