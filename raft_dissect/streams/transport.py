@@ -2,8 +2,8 @@
 
 A packet appears twice if it was captured at two points or mirrored twice, so repeated bytes are not always a
 retransmission. C-Raft servers run on Linux, which increments the IPv4 identification for each packet of a connection
-and sends TCP timestamps. A retransmission advances one of the two, and a capture duplicate does not. If neither
-advances, only a long delay or the receiver's report of a hole identifies a retransmission.
+and sends TCP timestamps. A retransmission advances one of the two, and a capture duplicate does not. If neither is
+available, a long delay identifies a retransmission. Without the identification, so does filling a reported hole.
 """
 
 from __future__ import annotations
