@@ -155,7 +155,8 @@ def delay(network: Network, host: int) -> None:
 @contextmanager
 def bulk_transfer(network: Network, host: int) -> Iterator[Callable[[], None]]:
     """Limit a host's downlink, and yield a job that keeps its queue filled with a TCP transfer."""
-    _run(network, _HUB, f"tc qdisc add dev {network.port(host)} root tbf rate 1mbit burst 4000 latency 2s")
+    limit = f"tbf rate 1mbit burst {network.burst_bytes} latency 2s"
+    _run(network, _HUB, f"tc qdisc add dev {network.port(host)} root {limit}")
     with network.socket(host, socket.AF_INET) as listener, network.socket(_HUB, socket.AF_INET) as sender:
         listener.bind((network.ip(host), _DISCARD_PORT))
         listener.listen()

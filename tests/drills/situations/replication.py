@@ -135,8 +135,9 @@ class SlowLink(_Lagging):
 
     def throttle(self) -> None:
         """The bottleneck is on the path, where its queue overflows and loses some packets."""
-        limit = f"tbf rate {self.kilobits}kbit burst 4k latency 400ms"
-        self.run(0, "tc", "qdisc", "add", "dev", self.cluster.network.port(self.victim), "root", *limit.split())
+        network = self.cluster.network
+        limit = f"tbf rate {self.kilobits}kbit burst {network.burst_bytes} latency 400ms"
+        self.run(0, "tc", "qdisc", "add", "dev", network.port(self.victim), "root", *limit.split())
 
     def load(self) -> None:
         """Write about 80 kB/s, more than twice what the link carries."""

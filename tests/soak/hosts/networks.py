@@ -111,7 +111,7 @@ def dials_itself(lab: Lab) -> None:
 def saturated_uplink(lab: Lab) -> None:
     """A backup keeps the queue of the leader's shaped interface full, which delays each packet by 1.5 s."""
     leader = lab.members[0]
-    _shell(lab, leader, f"tc qdisc add dev {EDGE} root tbf rate 2mbit burst 4000 latency 1500ms")
+    _shell(lab, leader, f"tc qdisc add dev {EDGE} root tbf rate 2mbit burst {lab.network.burst_bytes} latency 1500ms")
     sender = lab.situation.cleanup.enter_context(lab.network.socket(leader, socket.AF_INET, socket.SOCK_DGRAM))
     sender.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, 4 << 20)
 

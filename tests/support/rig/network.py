@@ -111,6 +111,11 @@ class Network:
         """The numbers of the hosts."""
         return tuple(self._hosts)
 
+    @property
+    def burst_bytes(self) -> int:
+        """The bucket size for a `tbf` qdisc, which drops every packet that is larger."""
+        return self.mtu + 2500
+
     def namespace(self, host: int) -> str:
         """The name of a host's namespace, under /run/netns; 0 is the hub."""
         return f"{self._prefix}-{host}" if host else self.hub
