@@ -201,6 +201,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         silent_gateway=facts.silent_gateway and pseudonym(facts.silent_gateway),
         is_port_taken=facts.is_port_taken,
         lacks_info=facts.lacks_info,
+        oom_kills=facts.oom_kills,
     )
 
 

@@ -97,7 +97,7 @@ def slow_peers(view: HostView) -> Iterator[Step]:
 def short_uptimes(facts: ClusterFacts) -> Iterator[str]:
     """Yield the inspected servers that started recently. Nothing else shows the slow restart loop of a sole voter."""
     for view in facts.hosts:
-        if view.server is not None and view.facts.process is not None:
+        if view.server is not None and view.facts.process is not None and not view.facts.oom_kills:
             seconds = (view.place.time_ns - view.facts.process.started_ns) / SECOND_NS
             if 0 < seconds <= YOUNG_SECONDS:
                 yield f"the process of {server(view.server)} started only {duration(seconds)} ago"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.hosts import has_leader, is_blocked, is_hung, is_uncontacted, lacks_address, voters_of
+from raft_dissect.diagnosis import memory
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.probes import certificate_faults, peer_faults
 from raft_dissect.diagnosis.words import SAFE_RESTART, listed, quorum_impact, server, servers
@@ -72,6 +73,7 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
     yield from _storage(view, name)
     if host.is_joining or not (is_led or (facts.leaders and facts.may_have_dropped_heartbeats)):
         yield from _membership(view, name)
+    yield from memory.restarts_after_kills(view, name)
     yield from _process(facts, view, name)
     yield from _past_pause(facts, view, name)
     if host.process is not None and host.process.is_socket_deleted:
@@ -260,7 +262,8 @@ def _membership(view: HostView, name: ServerName) -> Iterator[Finding]:
 def _process(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[Finding]:
     host, process = view.facts, view.facts.process
     is_absent = any(absence.server == name and absence.evidence == "host" for absence in facts.absences)
-    is_looping = host.recent_starts > 1 and not (host.is_damaged or host.blocking_file)
+    is_explained = host.is_damaged or host.blocking_file or (host.oom_kills and process is None)
+    is_looping = host.recent_starts > 1 and not is_explained
     if is_looping:
         text = Description("is in a restart loop", f"it started {host.recent_starts} times within {RECENT_SECONDS} s")
         yield _finding("keeps_restarting", name, text, Advice("check its log for the reason"))
@@ -320,6 +323,9 @@ def _not_running(facts: ClusterFacts, view: HostView, name: ServerName) -> Findi
         text = Description("is not running, and its configuration was replaced by a forced recovery", context=impact)
         action = "check its log, and start it only if no member runs with the old one, which would cause a split brain"
         return _finding("not_running", name, text, Advice(action))
+    elif (kills := host.oom_kills) is not None:
+        text = Description(f"is not running, because {memory.killed(kills)}", memory.usage(kills), impact)
+        return _finding("not_running", name, text, Advice(f"{memory.check_memory(kills)}, and start it"), "problem")
     else:
         unchecked = "check its log, and its data directory with `sudo raft-dissect disk`"
         advice = Advice(unchecked if host.is_damaged is None else "check its log, and start it")

@@ -166,6 +166,7 @@ KINDS: dict[str, Kind] = {
     "not_replicating": _direct("a running stand-by exchanges no Raft messages with a leader", "network"),
     "misconfigured": _direct("a member has a wrong address or an unusable member file", "addresses"),
     "keeps_restarting": _direct("the local server restarts repeatedly", "logs", effects=("restart_loop",)),
+    "oom_killed": _direct("the local server restarted after an OOM kill", "logs"),
     "not_ready": _direct("the API of LXD or Incus is unavailable", "upgrades", "logs"),
     "clock_skew": _direct("a probed member's clock is wrong", "clocks"),
     "certificate_foreign": _direct(

@@ -11,18 +11,19 @@ from raft_dissect.capture.detection.member_lists import LXD_DATABASE, LXD_RAFT_D
 from raft_dissect.capture.detection.servers import find_servers, inspect
 from raft_dissect.capture.processes.finding import other_processes
 
-_PRODUCT_DIRECTORIES = (
-    "/var/snap/lxd/common/lxd/database/global",
-    "/var/lib/lxd/database/global",
-    "/var/lib/incus/database/global",
-    "/var/snap/microk8s/current/var/kubernetes/backend",
-    "/var/snap/k8s/common/var/lib/k8s-dqlite",
-    "/var/snap/k8s/common/var/lib/k8sd/state/database",
-    "/var/snap/microceph/common/state/database",
-    "/var/snap/microcloud/common/state/database",
-    "/var/snap/microovn/common/state/database",
-    "/var/lib/juju/dqlite",
-)
+_PRODUCT_DIRECTORIES = {
+    "/var/snap/lxd/common/lxd/database/global": ("lxd",),
+    "/var/lib/lxd/database/global": ("lxd",),
+    "/var/lib/incus/database/global": ("incusd",),
+    "/var/snap/microk8s/current/var/kubernetes/backend": ("k8s-dqlite",),
+    "/var/snap/k8s/common/var/lib/k8s-dqlite": ("k8s-dqlite",),
+    "/var/snap/k8s/common/var/lib/k8sd/state/database": ("k8sd",),
+    "/var/snap/microceph/common/state/database": ("microcephd",),
+    "/var/snap/microcloud/common/state/database": ("microcloudd",),
+    "/var/snap/microovn/common/state/database": ("microovnd",),
+    "/var/lib/juju/dqlite": ("jujud", "jujuagentd"),
+}
+"""The usual Raft directories, with the names of the processes that use them."""
 _HOME_VARIABLES = ("LXD_DIR", "INCUS_DIR")
 
 
@@ -46,6 +47,12 @@ def local_directories(*, with_empty: bool = False) -> list[str]:
                 status = os.stat(path)
                 found.setdefault((status.st_dev, status.st_ino), path)
     return [*found.values()]
+
+
+def programs_of(folder: str) -> tuple[str, ...]:
+    """Return the possible process names of a Raft directory's server; none if the product is unknown."""
+    elsewhere = ("lxd", "incusd") if Path(folder).name == LXD_RAFT_DIRECTORY else ()
+    return next((names for path, names in _PRODUCT_DIRECTORIES.items() if _is_same(path, folder)), elsewhere)
 
 
 def is_in_use(folder: str) -> bool:

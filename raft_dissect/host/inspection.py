@@ -15,12 +15,14 @@ from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.interfaces.netlink import RouteSocket
 from raft_dissect.capture.processes.finding import KNOWN, WILDCARDS, tcp_sockets
 from raft_dissect.disk.analysis import analyze_directories
+from raft_dissect.disk.host import programs_of
 from raft_dissect.disk.segments import NAME as SEGMENT_NAME
 from raft_dissect.disk.small_files import CLUSTER, INFO, JOIN, METADATA_FILES, MemberFile
 from raft_dissect.disk.sources import read_directories, read_small_files, stored_configuration
 from raft_dissect.disk.startup import likely_library, newest_metadata, start
 from raft_dissect.host.connections import handshake_wait_ms, peer_history, silence_ms
 from raft_dissect.host.file_system import with_file_system
+from raft_dissect.host.kernel_log import killed_after_last_write, killed_before_start
 from raft_dissect.host.load import recent_snapshot_bytes, snapshot_times
 from raft_dissect.host.log_files import log_fault
 from raft_dissect.host.lxd_records import with_lxd_records
@@ -48,7 +50,7 @@ if TYPE_CHECKING:
     from raft_dissect.capture.detection.servers import LocalServer
     from raft_dissect.capture.processes.finding import Ends
     from raft_dissect.disk.directory import Directory
-    from raft_dissect.values.host import PeerHistory
+    from raft_dissect.values.host import OomKills, PeerHistory
 
 _MAX_CALLERS = 200
 _MAX_HISTORIES = 16
@@ -78,6 +80,19 @@ class _TimeLimitError(Exception):
     """Not an OSError, which the readers would report as a fault of a file."""
 
 
+class _Kills:
+    """Reads the kernel log once for each process of a server. The log may have megabytes."""
+
+    def __init__(self) -> None:
+        self._pid = 0
+        self._found: OomKills | None = None
+
+    def before(self, server: LocalServer, process: ServerProcess) -> OomKills | None:
+        if server.pid != self._pid:
+            self._pid, self._found = server.pid, killed_before_start(server.pid, server.name, process.started_ns)
+        return self._found
+
+
 def inspections(target: Target) -> Iterator[tuple[HostFacts, LocalServer | None]]:
     """Yield the facts that need no name lookup and the server's process, each time as they are now.
 
@@ -87,12 +102,14 @@ def inspections(target: Target) -> Iterator[tuple[HostFacts, LocalServer | None]
     identity = server and _identity(server)
     starts: dict[int, int] = {}
     samples: deque[DiskWrites] = deque(maxlen=_DISK_SAMPLES)
+    kills = _Kills()
     while True:
         if identity is not None and (sample := disk_writes(identity[0])) is not None:
             samples.append(sample)
             facts = facts._replace(write_ms=write_latency_ms(samples))
         if server is not None and facts.process is not None:
             starts[server.pid] = facts.process.started_ns
+            facts = facts._replace(oom_kills=kills.before(server, facts.process))
         starts = {pid: at_ns for pid, at_ns in starts.items() if time.time_ns() - at_ns <= RECENT_SECONDS * SECOND_NS}
         yield facts._replace(recent_starts=len(starts)), server and _without_broken_connections(server)
         if target.folder is not None:
@@ -102,7 +119,7 @@ def inspections(target: Target) -> Iterator[tuple[HostFacts, LocalServer | None]
             if server is not None:
                 facts = _stored_facts(target._replace(server=server))
             elif was_running:
-                facts = _after_exit(facts._replace(process=None), target, identity)
+                facts = _after_exit(facts._replace(process=None, oom_kills=None), target, identity)
 
 
 def _after_exit(facts: HostFacts, target: Target, identity: tuple[int, int] | None) -> HostFacts:
@@ -111,7 +128,8 @@ def _after_exit(facts: HostFacts, target: Target, identity: tuple[int, int] | No
     with suppress(OSError):
         status = os.stat(folder)
         if (status.st_dev, status.st_ino) == identity:
-            return _with_damage(facts, folder, target.disk_seconds)
+            kills = killed_after_last_write(folder, [target.server.name] if target.server else ())
+            return _with_damage(facts._replace(oom_kills=kills), folder, target.disk_seconds)
     return facts
 
 
@@ -160,7 +178,10 @@ def _stored_facts(target: Target) -> HostFacts:
         facts = with_lxd_records(facts, folder)
     if folder is not None and server is None:
         facts = _with_damage(facts, folder, target.disk_seconds)
-        facts = facts._replace(is_port_taken=facts.own is not None and is_port_taken(facts.own.address))
+        facts = facts._replace(
+            is_port_taken=facts.own is not None and is_port_taken(facts.own.address),
+            oom_kills=killed_after_last_write(folder, programs_of(folder)),
+        )
     elif folder is not None and server is not None and not server.sockets:
         facts = facts._replace(blocking_file=_endless_start(folder))
     return facts

@@ -318,10 +318,10 @@ def _just_over(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:
     """Return the faults of the inspected hosts that have ended during the check. Another fault must not hide them."""
     running = (view for view in facts.hosts if not (view.is_paused and view.server in facts.still_missing))
     pauses = (recent_pause(view) for view in running if not view.is_often_paused)
-    routes = (finding for finding in findings if finding.kind in ("no_route", "address_missing") and finding.ended)
+    over = (found for found in findings if found.kind in ("no_route", "address_missing", "oom_killed") and found.ended)
     named = {name for finding in findings if KINDS[finding.kind].is_direct for name in finding.servers[:1]}
     links = (lost_link(view) for view in facts.hosts if view.server not in named)
-    return [*filter(None, (*pauses, *links)), *(Step(finding.summary, finding.action) for finding in routes)]
+    return [*filter(None, (*pauses, *links)), *(Step(finding.summary, finding.action) for finding in over)]
 
 
 def _unheard(facts: ClusterFacts, found: Health, findings: Sequence[Finding]) -> list[str]:

@@ -124,6 +124,18 @@ class SnapshotTimes(NamedTuple):
     """The time since the newer one was started."""
 
 
+class OomKills(NamedTuple):
+    """The OOM killer ended a server's last process, and perhaps others in the hour before that."""
+
+    times: int
+    span_seconds: int
+    """The time from the first kill to the last."""
+    resident_bytes: int
+    """The anonymous memory of the last victim."""
+    at_cgroup_limit: bool
+    """Whether a cgroup had reached its limit. Otherwise the host had no memory left."""
+
+
 class PeerHistory(NamedTuple):
     """The kernel's totals for the open connections between a server and another member's host."""
 
@@ -304,6 +316,8 @@ class HostFacts(NamedTuple):
     """Whether a program that is no Raft server listens at the address of the local server, which is not running."""
     lacks_info: bool = False
     """Whether go-dqlite's `info.yaml` is missing or damaged. Only a start reads it."""
+    oom_kills: OomKills | None = None
+    """For a running server, they ended its predecessors."""
 
     @property
     def has_default_timers(self) -> bool:

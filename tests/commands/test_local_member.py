@@ -52,7 +52,7 @@ def test_lxd_with_the_log_of_a_cluster_is_not_taken_for_a_standalone_server(monk
 def test_an_empty_data_directory_of_a_product_is_named_if_no_server_runs(monkeypatch, tmp_path, is_wiped):
     for module in (servers, host):
         monkeypatch.setattr(module, "find_servers", lambda: Scan([], []))
-    monkeypatch.setattr(host, "_PRODUCT_DIRECTORIES", [str(tmp_path if is_wiped else tmp_path / "absent")])
+    monkeypatch.setattr(host, "_PRODUCT_DIRECTORIES", {str(tmp_path if is_wiped else tmp_path / "absent"): ()})
     monkeypatch.setattr(local_member, "detect", lambda _: usage("no running Raft server found"))
     done = run("health")
     assert (done.code, f"{tmp_path} is empty; check the service's log" in done.err) == (2, is_wiped)
