@@ -397,7 +397,9 @@ def _about_behind(facts: ClusterFacts, name: ServerName, findings: Sequence[Find
     action = "check its disk, its log and the bandwidth to it"
     backlogs = (backlog for backlog in facts.backlogs if backlog.follower == name)
     is_progressing = any(backlog.seconds_left or backlog.evidence == "transfer" for backlog in backlogs)
-    if is_progressing and kinds <= {"lagging_follower"}:
+    if any(name in view.lossy_peers for view in facts.hosts):
+        action = "check the path to it for packet loss and congestion, because TCP has often retransmitted"
+    elif is_progressing and kinds <= {"lagging_follower"}:
         action = "wait until it has caught up"
     elif not kinds:
         action = f"if that lasts, {action}"

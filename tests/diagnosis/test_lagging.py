@@ -11,6 +11,7 @@ from tests.support.build.capture_files import pcap, read
 from tests.support.build.empty_facts import NOTHING
 from tests.support.build.scripts import Script
 from tests.support.build.tls_captures import sealed
+from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
 REPORTED = TEST_DATA / "reported"
@@ -246,3 +247,10 @@ def test_more_pages_written_than_sent_prove_that_a_follower_falls_behind(writes,
     backlog = Backlog(3, 1, "saturated", Place(0, 1), bytes=100 * 4096, writes=writes)
     (finding,) = lagging_followers(NOTHING._replace(backlogs=(backlog,), end=Place(10**10, 0)))
     assert ("it is falling further behind" in finding.text) == is_certain
+
+
+def test_a_follower_behind_a_lossy_path_is_not_said_to_need_only_time():
+    """10.77.0.2 drops 40 % of its inbound packets, and the leader's kernel has retransmitted 394 of 1,132 segments."""
+    line = run("health", str(TEST_DATA / "services/lossy-transfer.pcapng.xz")).out
+    assert "check the path to it for packet loss" in line
+    assert "wait until" not in line
