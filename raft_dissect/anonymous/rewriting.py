@@ -158,6 +158,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         snapshots=facts.process.snapshots,
         histories=tuple(peer._replace(address=pseudonym(peer.address)) for peer in facts.process.histories),
         idle_spares=tuple(map(pseudonym, facts.process.idle_spares)),
+        gaps=tuple(gap._replace(address=pseudonym(gap.address)) for gap in facts.process.gaps),
         stalled_handshakes=tuple(
             stalled._replace(address=pseudonym(stalled.address)) for stalled in facts.process.stalled_handshakes
         ),

@@ -10,6 +10,7 @@ from raft_dissect.cluster.state.reinstalled import resent_since
 from raft_dissect.cluster.state.rosters import count_followers
 from raft_dissect.cluster.state.writes import current_commit_stalls, current_slow_stores, is_queueing
 from raft_dissect.cluster.thresholds import RECENT_NS, STABLE_NS
+from raft_dissect.diagnosis.black_holes import overdue_segment
 from raft_dissect.diagnosis.client_doubts import awaited_handshake
 from raft_dissect.diagnosis.commits import awaits_leader, voters_in_stall
 from raft_dissect.diagnosis.findings import Step
@@ -142,7 +143,8 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     """Return the first sign of trouble that is too weak for a finding."""
     stable = [name for name in (*members.voters, follower) if name is not None and not is_unstable(facts, name)]
     pauses = (recent_pause(view) for view in facts.hosts if view.server == leader)
-    if cause := next(filter(None, pauses), None) or broken_connection(facts, stable):
+    gaps = map(overdue_segment, facts.hosts)
+    if cause := next(filter(None, (*pauses, *gaps)), None) or broken_connection(facts, stable):
         return cause  # it also delays the writes, and lets them find the database locked
     doubt, proven = facts.write_doubt, {backlog.follower for backlog in facts.backlogs}
     if doubt is not None and not (doubt.kind == "behind" and doubt.server in proven):

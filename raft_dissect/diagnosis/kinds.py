@@ -159,7 +159,7 @@ KINDS: dict[str, Kind] = {
         "the local host rejects its server's connections", "network", effects=_UNREACHABLE_EFFECTS
     ),
     "mtu_black_hole": _direct(
-        "a probe's full-sized packets are lost, and its small ones arrive",
+        "a probe or a host shows that only large packets are lost",
         "network",
         effects=("large_packets_lost", "lagging_follower", "slow_catch_up", *_BLOCKED_LINK_EFFECTS),
     ),

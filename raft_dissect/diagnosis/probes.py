@@ -18,10 +18,11 @@ from raft_dissect.cluster.state.hosts import (
     voters_of,
 )
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, possible_successors
+from raft_dissect.diagnosis.black_holes import black_holes
 from raft_dissect.diagnosis.blocked import exclusions
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.handshakes import interception, other_program
-from raft_dissect.diagnosis.words import FULL_SIZED_PING, listed, quorum_impact, server, servers
+from raft_dissect.diagnosis.words import listed, quorum_impact, server, servers
 from raft_dissect.util.addresses import is_loopback, split
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import SECOND_NS, duration
@@ -56,7 +57,7 @@ def peer_faults(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     yield from _intercepted(view)
     yield from _failed_probes(facts, view)
     yield from _uncaptured_denials(view)
-    yield from _black_holes(facts, view)
+    yield from black_holes(facts, view)
     yield from _unanswered_clients(facts, view)
     yield from _stalled_handshakes(facts, view)
     yield from _past_refusals(facts, view)
@@ -156,24 +157,6 @@ def _uncaptured_denials(view: HostView) -> Iterator[Finding]:
         )
         advice = Advice(f"check the outbound rules of its own firewall, then run `health` on {servers(peers)}")
         yield _warning("probe_failed", [view.server, *peers], text, advice)
-
-
-def _black_holes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
-    """Yield the paths that drop full-sized segments. If they lead to no voter, they affect only those members."""
-    mtus = {name: probe.failing_mtu for name, probe in view.probes if probe.failing_mtu}
-    if not mtus:
-        return
-    peers, mtu = [*mtus], min(mtus.values())
-    text = Description(
-        f"full-sized packets from {_origin(view)} to {servers(peers)} are lost",
-        "small ones arrive",
-    )
-    advice = Advice(
-        f"check whether the path (VPN, VXLAN, bridge, jumbo frames) supports an MTU of {mtu}",
-        f"To find the size that passes, run {FULL_SIZED_PING}.",
-    )
-    own = [] if view.server is None or mtus.keys().isdisjoint(voters_of(facts)) else [view.server]
-    yield _warning("mtu_black_hole", [*peers, *own], text, advice)
 
 
 def _is_own_fault(facts: ClusterFacts, view: HostView) -> bool:

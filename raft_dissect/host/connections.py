@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.processes.finding import Ends
 
-_SOCK_DIAG, _BY_FAMILY, _INFO = 4, 20, 2
+_SOCK_DIAG, _BY_FAMILY, _INFO, _MEMORY = 4, 20, 2, 7
 _ESTABLISHED, _SYN_SENT = 1, 2
 _REQUEST = struct.Struct("!BBB5xHH16s16s4x8s")
 """`struct inet_diag_req_v2`: family, protocol, extensions, both ports, both addresses and the cookie."""
@@ -47,6 +47,12 @@ _EXCHANGE = struct.Struct("=44xI4xI64xQ24xII")
 _MIN_HELLO_BYTES = 200
 """A ClientHello is longer. Without TLS, the first write is a protocol version or Raft's short handshake."""
 _MIN_SEGMENT_BYTES = 1200
+_UNREAD = slice(56, 60)
+"""`idiag_rqueue` in `struct inet_diag_msg`: the bytes that have arrived in order, and that the process has not read."""
+_QUEUED = slice(0, 4)
+"""`SK_MEMINFO_RMEM_ALLOC`: the memory of all received segments, including those behind a gap."""
+_RECEIVING = struct.Struct("=B51xII")
+"""`struct tcp_info`: the state, and the milliseconds since data arrived in order, and since an ACK did."""
 
 
 class _Sending(NamedTuple):
@@ -134,6 +140,26 @@ def silence_ms(connections: Sequence[Ends]) -> float:
     return min((exchange.silent_ms for exchange in _exchanges(connections)), default=0)
 
 
+def gap_wait_ms(connections: Sequence[Ends]) -> int:
+    """Return how long some connection has awaited a missing segment from a peer that still responds; 0 if none does.
+
+    Call this in their network namespace.
+    """
+    if connections:
+        with suppress(OSError), closing(NetlinkSocket(_SOCK_DIAG)) as kernel:
+            return max(_gap_wait_ms(kernel, ends) for ends in connections)
+    return 0
+
+
+def _gap_wait_ms(kernel: NetlinkSocket, ends: Ends) -> int:
+    with suppress(OSError, struct.error, ValueError):
+        message = _describe(kernel, ends, _INFO, _MEMORY)
+        state, data_ms, ack_ms = _RECEIVING.unpack_from(attribute(message, _MESSAGE_BYTES, _INFO))
+        has_gap = any(attribute(message, _MESSAGE_BYTES, _MEMORY)[_QUEUED]) and not any(message[_UNREAD])
+        return data_ms if state == _ESTABLISHED and has_gap and ack_ms < _ACTIVE_MS else 0
+    return 0
+
+
 def _exchanges(connections: Sequence[Ends]) -> list[_Exchange]:
     if connections:
         with suppress(OSError), closing(NetlinkSocket(_SOCK_DIAG)) as kernel:
@@ -182,8 +208,13 @@ def _tcp_info(kernel: NetlinkSocket, ends: Ends) -> _TcpInfo:
 
 def _query(kernel: NetlinkSocket, ends: Ends) -> bytes:
     """Return a connection's `struct tcp_info`."""
+    return attribute(_describe(kernel, ends, _INFO), _MESSAGE_BYTES, _INFO)
+
+
+def _describe(kernel: NetlinkSocket, ends: Ends, *attributes: int) -> bytes:
+    """Return a connection's `struct inet_diag_msg`, followed by attributes."""
     family = socket.AF_INET6 if ":" in ends.remote[0] else socket.AF_INET
     packed = (socket.inet_pton(family, host) for host, _ in (ends.local, ends.remote))
     ports = ends.local[1], ends.remote[1]
-    request = _REQUEST.pack(family, socket.IPPROTO_TCP, 1 << (_INFO - 1), *ports, *packed, _NO_COOKIE)
-    return attribute(kernel.query(_BY_FAMILY, request), _MESSAGE_BYTES, _INFO)
+    wanted = sum(1 << (number - 1) for number in attributes)
+    return kernel.query(_BY_FAMILY, _REQUEST.pack(family, socket.IPPROTO_TCP, wanted, *ports, *packed, _NO_COOKIE))

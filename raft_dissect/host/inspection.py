@@ -20,7 +20,7 @@ from raft_dissect.disk.segments import NAME as SEGMENT_NAME
 from raft_dissect.disk.small_files import CLUSTER, INFO, JOIN, METADATA_FILES, MemberFile
 from raft_dissect.disk.sources import read_directories, read_small_files, stored_configuration
 from raft_dissect.disk.startup import likely_library, newest_metadata, start
-from raft_dissect.host.connections import handshake_wait_ms, peer_history, silence_ms
+from raft_dissect.host.connections import gap_wait_ms, handshake_wait_ms, peer_history, silence_ms
 from raft_dissect.host.file_system import with_file_system
 from raft_dissect.host.kernel_log import killed_after_last_write, killed_before_start
 from raft_dissect.host.load import recent_snapshot_bytes, snapshot_times
@@ -42,7 +42,7 @@ from raft_dissect.host.stopped import is_port_taken
 from raft_dissect.util.addresses import canonical, is_loopback, is_place, port_number, split
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint, Member
-from raft_dissect.values.host import RECENT_SECONDS, STALLED_MS, HostFacts, ServerProcess, StalledHandshake
+from raft_dissect.values.host import RECENT_SECONDS, STALLED_MS, HostFacts, ReceiveGap, ServerProcess, StalledHandshake
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -251,13 +251,15 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
     may_be_translated = bool(ports) and (server.name not in KNOWN or facts.has_address is False)
     callers = [str(Endpoint(*ends.remote)) for ends in connections if ends.local[1] in ports]
     is_covered = any(_served(own, server)) if hosts else split(own.address)[1] in map(str, ports)
+    with_others = [ends for ends in connections if ends.remote[0] in remote]
     process = facts.process._replace(
         is_listening=is_covered or may_be_translated,
         other_listeners=() if is_covered else tuple(str(Endpoint(*listener)) for listener in listeners),
         peers=tuple(member.address for member in facts.members if remote & {*map(canonical, ip_addresses(member))}),
-        histories=_histories(facts.members, [ends for ends in connections if ends.remote[0] in remote]),
+        histories=_histories(facts.members, with_others),
         stalled_handshakes=tuple(_stalled_handshakes(facts.members, connections)),
         idle_spares=tuple(_idle_spares(facts.members, connections)),
+        gaps=tuple(_gaps(facts.members, with_others)),
         callers=tuple(callers) if len(callers) <= _MAX_CALLERS else (),
         is_contacted=shares_host
         or any(ends.local[1] in ports and ends.remote[0] != ends.local[0] for ends in connections),
@@ -278,6 +280,11 @@ def _histories(members: Sequence[Member], connections: Sequence[Ends]) -> tuple[
 def _idle_spares(members: Sequence[Member], connections: Sequence[Ends]) -> Iterator[str]:
     spares = (member for member in members if member.role == "spare")
     return (spare.address for spare in spares if silence_ms(_with_host(spare, connections)) >= 1000 * RECENT_SECONDS)
+
+
+def _gaps(members: Sequence[Member], connections: Sequence[Ends]) -> Iterator[ReceiveGap]:
+    gaps = (ReceiveGap(member.address, gap_wait_ms(_with_host(member, connections))) for member in members)
+    return (gap for gap in gaps if gap.wait_ms >= STALLED_MS)
 
 
 def _stalled_handshakes(members: Sequence[Member], connections: Sequence[Ends]) -> Iterator[StalledHandshake]:

@@ -165,6 +165,14 @@ class StalledHandshake(NamedTuple):
     """The time since the ClientHello, in which no connection to that address has received data."""
 
 
+class ReceiveGap(NamedTuple):
+    """A segment from a member's host that has not arrived, although later ones have, and ACKs still do."""
+
+    address: str
+    wait_ms: int
+    """The time since the connection last received data in order. It may have been idle for part of that time."""
+
+
 class KernelCounters(NamedTuple):
     """The kernel's totals for the network card below a server's address, and for its network namespace."""
 
@@ -231,6 +239,8 @@ class ServerProcess(NamedTuple):
     """The oldest one for each member, if it has waited for a second."""
     idle_spares: tuple[str, ...] = ()
     """The addresses of the spares among `peers` from which no open connection has had data for `RECENT_SECONDS`."""
+    gaps: tuple[ReceiveGap, ...] = ()
+    """The oldest one for each member, if it has waited for a second."""
 
     @property
     def is_out_of_files(self) -> bool:

@@ -57,6 +57,21 @@ subprocess.run("iptables -w -F INPUT".split(), check=True)
 accepted.recv(1)
 print(*peer_history("", ends)[5:], round(1000 * (time.monotonic() - begun)))
 """
+_GAP = """
+import socket, subprocess, sys, time
+from raft_dissect.capture.processes.finding import Ends
+from raft_dissect.host.connections import gap_wait_ms
+
+listener = socket.create_server(("127.0.0.1", 9000))
+client = socket.create_connection(listener.getsockname())
+client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+accepted = listener.accept()[0]
+subprocess.run("iptables -w -A INPUT -m length --length 1000:65535 -j DROP".split(), check=True)
+for size in sys.argv[1:]:
+    client.send(bytes(int(size)))
+time.sleep(0.3)
+print(gap_wait_ms([Ends(client.getpeername(), client.getsockname())]))
+"""
 
 
 @pytest.mark.parametrize(("family", "host"), [(socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::ffff:127.0.0.1")])
@@ -185,3 +200,12 @@ def test_an_outage_is_counted_as_one_stall_with_its_duration():
         )
     is_counted = [*map(int, re.findall(r"\d+", os.uname().release)[:2])] >= [6, 7]
     assert (stalls, 480 <= stalled_ms <= elapsed_ms) == (int(is_counted), is_counted)  # the kernel counts in jiffies
+
+
+@needs_clusters()
+@pytest.mark.parametrize(("sizes", "is_gap"), [(["1200", "10"], True), (["10", "10"], False)])
+def test_only_data_behind_a_lost_segment_shows_a_gap_and_unread_data_does_not(sizes, is_gap):
+    with Network() as network:
+        network.add(1)
+        command = [*network.command(1), sys.executable, "-c", _GAP, *sizes]
+        assert bool(int(subprocess.check_output(command, env=environment(), timeout=60))) == is_gap

@@ -115,6 +115,15 @@ class MissingRoutes(NamedTuple):
     """Whether the cause was that the host lacked its server's address, which is back."""
 
 
+class PeerGap(NamedTuple):
+    """A segment from a peer to an inspected server that is missing, while later ones have arrived."""
+
+    peer: ServerName
+    wait_ns: int
+    is_by_size: bool
+    """Whether random loss is no explanation: it has lasted too long, and no retransmission on the path succeeded."""
+
+
 DialOutcome = Literal["accepted", "refused"] | None
 """How a peer has answered this host's connection attempts; None if there was no attempt, or no answer."""
 
@@ -185,6 +194,7 @@ class HostView(NamedTuple):
     """Whether the trace shows a process that started after the inspection, and is still running."""
     is_looped: bool = False
     """Whether the local server receives its own Raft messages, because a peer's address leads back to it."""
+    gaps: tuple[PeerGap, ...] = ()
 
     @property
     def misled(self) -> tuple[ServerName, ...]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.facts.hosts import HostView, MissingRoutes
+from raft_dissect.cluster.facts.hosts import HostView, MissingRoutes, PeerGap
 from raft_dissect.cluster.network.loss_rates import has_heavy_loss, may_be_own_loss
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.host_connections import with_connections
@@ -12,12 +12,12 @@ from raft_dissect.cluster.state.host_filtering import probe_target
 from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.interception import with_interception
 from raft_dissect.cluster.state.rosters import listed_servers
-from raft_dissect.cluster.thresholds import QUEUED_SECONDS, RECENT_NS, STABLE_NS
+from raft_dissect.cluster.thresholds import LOSSY_STALL_NS, QUEUED_SECONDS, RECENT_NS, STABLE_NS
 from raft_dissect.util.addresses import split
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.facts.hosts import ListedServer
@@ -110,6 +110,26 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
     )
 
 
+def _gaps(view: HostView, facts: ClusterFacts, evidence: Evidence) -> Iterator[PeerGap]:
+    """Yield the gaps of the latest inspection, each with its peer's longest recent wait. TCP gives up after 30 s.
+
+    A single inspection proves nothing, because a new gap in a connection that was idle seems to be old.
+    """
+    if view.server is None or view.facts.process is None:
+        return
+    names = {member.address: name for name, member in facts.listed}
+    for address in (gap.address for gap in view.facts.process.gaps if gap.address in names):
+        waits_ms = sorted(
+            gap.wait_ms for found in view.recent_processes for gap in found.gaps if gap.address == address
+        )
+        name, wait_ns = names[address], waits_ms[-1] * 1_000_000
+        routes = (*evidence.routes(view.server, name), *evidence.routes(name, view.server))
+        losses = (loss for route in routes for loss in route.losses)
+        is_random = any(view.place.time_ns - loss.place.time_ns <= wait_ns for loss in losses)
+        is_lasting = len(waits_ms) > 1 and waits_ms[-2] * 1_000_000 >= LOSSY_STALL_NS
+        yield PeerGap(name, wait_ns, is_lasting and not is_random)
+
+
 def _histories(facts: HostFacts, names: Mapping[str, ServerName]) -> dict[ServerName, PeerHistory]:
     histories = () if facts.process is None else facts.process.histories
     return {names[history.address]: history for history in histories if history.address in names}
@@ -137,6 +157,7 @@ def _attributed(view: HostView, facts: ClusterFacts, evidence: Evidence, observa
     )
     return view._replace(
         probes=probes,
+        gaps=tuple(_gaps(view, facts, evidence)),
         reopened=tuple(found for found in view.reopened if found[0] not in rebound),
         slow_peers=tuple(
             found for found in view.slow_peers if not _was_probed_faster(*found, view, facts, observations)

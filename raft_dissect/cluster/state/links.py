@@ -322,8 +322,21 @@ def _is_blocked(outage: Outage, others: Sequence[Outage], evidence: Evidence) ->
     if is_abandoned and evidence.drops.within(outage.first.time_ns, until.time_ns):
         return False  # a new connection ended it, and the capture may have dropped earlier ones that worked
     return until.time_ns - outage.first.time_ns >= _least_ns(outage, others, evidence) and (
-        _attempts(connects) >= thresholds.MIN_REFUSALS or not _raft_flows(outage, evidence)
+        _attempts(connects) >= thresholds.MIN_REFUSALS
+        or not _raft_flows(outage, evidence)
+        or _loses_only_large(outage, evidence)
     )
+
+
+def _loses_only_large(outage: Outage, evidence: Evidence) -> bool:
+    """Whether large segments have failed for longer than random loss explains, while later ones were acknowledged.
+
+    A follower's Raft messages are small, so only its clients' requests show that.
+    """
+    first_ns, failed_ns = outage.first.time_ns, outage.last_failure_ns(evidence.end)
+    selective = evidence.at_port(outage.receiver, "selective", outage.sender)
+    is_lasting = failed_ns - first_ns >= thresholds.LOSSY_STALL_NS
+    return is_lasting and selective.within(first_ns, failed_ns) is not None and _kind(outage, evidence) == "mtu"
 
 
 def _is_random_loss(outage: Outage, losses: Sequence[LinkFault], facts: ClusterFacts, evidence: Evidence) -> bool:

@@ -43,6 +43,15 @@ def small_port_mtu(lab: Lab) -> None:
     lab.expect_later(Truth([DEGRADED], [lab.members[2]], _BLACK_HOLE, _BLACK_HOLE))
 
 
+def small_leader_mtu(lab: Lab) -> None:
+    """Only the large packets for the leader are lost. Raft works, but the other members cannot write."""
+    leader = lab.members[0]
+    _send_single_segments(lab)
+    _shell(lab, _HUB, f"tc qdisc add dev {lab.network.port(leader)} root tbf rate 1gbit burst 1400 limit 1000000")
+    clock.sleep(20)
+    lab.judge(Truth([DEGRADED], [leader], "large packets from .* are lost"), lab.check("--quiet", [leader]))
+
+
 def route_through_tunnel(lab: Lab) -> None:
     """Route all traffic through the hub, which forwards at most 1,400 bytes and says so. That is no fault."""
     _send_single_segments(lab)
