@@ -189,9 +189,11 @@ class Observer:
 
     @staticmethod
     def _is_tls(direction: Direction, segment: Segment) -> bool:
+        """Whether a stream may be TLS. In the middle of a long record, a short snaplen hides every header."""
         if direction.framer.kind not in ("unknown", "tls"):
             return False
-        return starts_record(segment.data) or (segment.length >= _LARGE_BYTES and next_record(segment.data) is not None)
+        is_cut, is_large = len(segment.data) < segment.length, segment.length >= _LARGE_BYTES
+        return starts_record(segment.data) or (is_large and (is_cut or next_record(segment.data) is not None))
 
     def _first_payload(self, direction: Direction, observed: ObservedConnection, data: bytes, place: Place) -> None:
         if direction.activity is observed.sent:
