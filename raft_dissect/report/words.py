@@ -122,6 +122,7 @@ SNAPSHOT_OUTCOMES: dict[str, str] = {
     "cut": "interrupted",
     "unanswered": "no response",
     "in_progress": "in progress",
+    "unknown": "unknown",
 }
 SKIPPED: dict[str, str] = {
     "ethertype 0x0806": "ARP",

@@ -89,6 +89,7 @@ _ALWAYS = {
         "routing-loop",
     ),
     "any": ("9112-", "24126-", "57540-", "ends-in-backoff", "tls13-cowsql", "virtual-address-slow-timers"),
+    "snaplen": ("s1-hostnames", "s3-cowsql", "all-disks-slow", "commits-what-is-lost", "join-never-promoted.wire"),
     "drops": (
         "drops-long-packets",
         "s9-canon0.18.1+cowsql",
@@ -133,6 +134,9 @@ _EXCEPTIONS = {
     "drops": {
         "without its messages, a peer that has moved is only unreachable": ("services/moved-and-partitioned.pcapng",),
     },
+    "snaplen": {
+        "with some TLS records hidden, a deposed leader seems to be hung": ("reported/moved-beside-spare.pcap",),
+    },
     "any": {
         "only destination MAC addresses show that packets go to the wrong host": (
             "drills/20246-go-clear-3-address-changed-follower-ipv4-list-late15/at2.wire.late.pcap",
@@ -163,8 +167,12 @@ def stated(blocks: Sequence[rewriting.Block], path: Path, *options: str) -> Stat
     return Statements(rewriting.write(blocks, path.with_suffix(".pcapng")), *options)
 
 
-def assert_vaguer(poorer: Statements, richer: Statements) -> None:
+def assert_supported(poorer: Statements, richer: Statements) -> None:
     assert not (unsupported := list(poorer.unsupported_by(richer))), " | ".join(unsupported)
+
+
+def assert_vaguer(poorer: Statements, richer: Statements) -> None:
+    assert_supported(poorer, richer)
     # A missing server of unknown role counts as a voter, so `degraded` is the vaguer state if it is none.
     is_for_a_role = (poorer.state, richer.state) == ("degraded", "healthy") and poorer.misses_only_non_voters_of(richer)
     assert poorer.state in ("unknown", richer.state) or is_for_a_role
@@ -194,6 +202,16 @@ def test_dropped_packets_only_make_the_verdict_vaguer(capture, tmp_path):
     begin = min(chance.randint(first, last), last - length)
     poorer = stated(rewriting.with_drops(blocks, begin, begin + length), tmp_path / "drops")
     assert_vaguer(poorer, stated(blocks, tmp_path / "whole"))
+
+
+@pytest.mark.parametrize("capture", cases("snaplen", [capture for capture in CAPTURES if ".pcapng" not in capture]))
+def test_a_short_snaplen_only_makes_the_verdict_vaguer(capture, tmp_path):
+    blocks, size = rewriting.read(ROOT / capture), random.Random(capture).choice((96, 128, 256))
+    poorer, richer = stated(rewriting.with_snaplen(blocks, size), tmp_path / "cut"), stated(blocks, tmp_path / "whole")
+    if poorer.state == "degraded" and richer.health["voters_known"] and not poorer.health["voters_known"]:
+        assert_supported(poorer, richer)  # the roles were cut off, so every faulty server counts as a voter
+    else:
+        assert_vaguer(poorer, richer)
 
 
 @pytest.mark.parametrize(

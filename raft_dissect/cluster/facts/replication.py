@@ -8,7 +8,7 @@ from raft_dissect.util.percentiles import Spread
 from raft_dissect.util.reprs import brief
 from raft_dissect.values import Place
 
-SnapshotOutcome = Literal["installed", "already_had", "refused", "cut", "unanswered", "in_progress"]
+SnapshotOutcome = Literal["installed", "already_had", "refused", "cut", "unanswered", "in_progress", "unknown"]
 BacklogEvidence = Literal["entries", "surplus", "resent", "saturated", "snapshots", "transfer"]
 
 
@@ -247,6 +247,7 @@ class WriteDoubt(NamedTuple):
         "locked",
         "dropped",
         "incomplete",
+        "truncated",
         "idle",
         "no_client",
         "behind",

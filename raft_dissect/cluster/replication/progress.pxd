@@ -41,7 +41,7 @@ cdef class Progress:
     cdef readonly list catch_ups
     cdef readonly list replaced
     cdef readonly PendingRequests waiting
-    cdef readonly long long unread
+    cdef readonly long long unread, cut_ns
     cdef readonly dict unrequested
     cdef public bint sees_responses
     cdef readonly long long first_ns

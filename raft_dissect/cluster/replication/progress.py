@@ -72,6 +72,7 @@ class Progress:
         "answered",
         "bytes",
         "catch_ups",
+        "cut_ns",
         "commands",
         "entries",
         "first_file",
@@ -154,6 +155,8 @@ class Progress:
         self.waiting = PendingRequests()
         self.unread = 0
         """Pending requests that were truncated by the capture, so that results cannot be matched to them by index."""
+        self.cut_ns = 0
+        """When the capture last truncated a request or a result, so that neither lag nor latency was measured."""
         self.unrequested = _NO_TERMS
         """For each term, the first and the last successful result that matches no captured request."""
         self.sees_responses = False
@@ -263,6 +266,7 @@ class Progress:
         self.entries += entries
         self.bytes += size
         self.unread += 1
+        self.cut_ns = place.time_ns
         self.lost()
 
     def _begin(self, term: int) -> None:
@@ -399,8 +403,9 @@ class Progress:
         if self.catch_ups and had > index and term is not None and term == self.log.holding.term_at(had):
             self.catch_ups[-1].lost = max(self.catch_ups[-1].lost, had - index)
 
-    def cut_result(self) -> None:
+    def cut_result(self, place: Place) -> None:
         """Count a result that was truncated in the capture before its index field."""
+        self.cut_ns = place.time_ns
         self.sees_responses = True
         self._requested_ns = -1
         if self.unread:

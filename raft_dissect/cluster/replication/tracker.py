@@ -183,7 +183,10 @@ class Replication:
         pair = self.pair(leader, follower)
         pair.progress.log.invalidate_voters()
         if "last_log_index" not in fields:
-            pair.progress.cut_result()
+            pair.progress.cut_result(message.place)
+            for transfer in pair.pending:  # this result may acknowledge any of them
+                transfer.outcome = "unknown"
+            pair.pending.clear()
         elif fields["rejected"]:
             self._rejected(message, follower, leader, pair)
         else:
@@ -246,8 +249,10 @@ class Replication:
         else:
             reason = self._reason(message, follower, leader, pair.sent)
             pair.progress.rejected(fields["term"], rejected, message.first.time_ns, message.place)
-            # A snapshot replaces the log, and cowsql always reports an index below the rejected one.
-            if reason == "no_such_entry" and not pair.had_snapshot and fields["last_log_index"] < rejected - 1:
+            # A snapshot replaces the log, and cowsql always reports an index below the rejected one. The response to
+            # a request of an older term has an arbitrary index, so the request must have been captured.
+            is_reliable = reason == "no_such_entry" and not (pair.had_snapshot or unsent)
+            if is_reliable and fields["last_log_index"] < rejected - 1:
                 pair.progress.ends_at(fields["last_log_index"])
         kind: RejectionKind = "append_entries" if refused is None else "install_snapshot"
         last = fields["last_log_index"]

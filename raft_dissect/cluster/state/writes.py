@@ -63,7 +63,8 @@ def with_client_writes(facts: ClusterFacts, evidence: Evidence, progresses: Sequ
         samples.setdefault(name, []).extend(server.latencies)
     latencies = tuple((name, median(found) / 1e9) for name, found in samples.items() if len(found) >= _MIN_SAMPLES)
     facts = facts._replace(last_write=write, client_latencies=latencies)
-    doubts = chain(_doubts(facts, evidence), _lags(facts, evidence, progresses), _recent_drops(evidence))
+    blind_spots = chain(_recent_drops(evidence), _truncations(evidence, progresses))
+    doubts = chain(_doubts(facts, evidence), _lags(facts, evidence, progresses), blind_spots)
     return facts._replace(write_doubt=next(doubts, None))
 
 
@@ -252,6 +253,12 @@ def _recent_drops(evidence: Evidence) -> Iterator[WriteDoubt]:
     """Yield a doubt if the capture dropped packets so recently that a fault may not show yet."""
     if is_blind(evidence):
         yield WriteDoubt("incomplete", evidence.timing.hung_ns / 1e9)
+
+
+def _truncations(evidence: Evidence, progresses: Sequence[Progress]) -> Iterator[WriteDoubt]:
+    """Yield a doubt if a short snaplen has recently cut off the fields that match responses to their requests."""
+    if any(progress.cut_ns and is_recent(progress.cut_ns, evidence.end.time_ns) for progress in progresses):
+        yield WriteDoubt("truncated", 0.0)
 
 
 def _slow(

@@ -77,6 +77,16 @@ def with_drops(blocks: Sequence[Block], begin_ns: int, end_ns: int) -> list[Bloc
     return [*kept[:place], Block(_STATISTICS, _comment(comment), begin_ns), *kept[place:]]
 
 
+def with_snaplen(blocks: Sequence[Block], size: int) -> list[Block]:
+    """What `tcpdump -s SIZE` keeps."""
+    return [
+        block._replace(body=block.body[:size], missing=block.missing + len(block.body[size:]))
+        if block.type == _PACKET
+        else block
+        for block in blocks
+    ]
+
+
 def without_keys(blocks: Sequence[Block]) -> list[Block]:
     return [block for block in blocks if block.type != _SECRETS]
 
