@@ -30,8 +30,8 @@ def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
             continue  # the next attempt continues this catch-up
         if (catch_up.leader, catch_up.follower) not in requested:
             continue  # the capture has only the rejections, and would not show accepted entries
-        if catch_up.finished is None and latest is not None and latest.leader != catch_up.leader:
-            continue  # the leader of this catch-up was deposed
+        if catch_up.finished is None and latest and (latest.leader, latest.term) != (catch_up.leader, catch_up.term):
+            continue  # the leader of this catch-up was deposed, even if it leads again
         end = catch_up.finished or facts.end
         if catch_up.unread or end is None or end.time_ns - catch_up.place.time_ns < _least_ns(catch_up, facts):
             continue

@@ -108,9 +108,12 @@ def _resends(catch_up: CatchUp) -> bool:
 
 
 def _stalls(name: ServerName, leader: ServerName, since_ns: int, evidence: Evidence) -> Iterator[tuple[Place, Place]]:
-    """Return the pauses in a follower's responses while its host kept acknowledging the requests."""
+    """Return the pauses in a follower's responses while its host kept acknowledging requests that were complete."""
+    transfers = [transfer for follower, transfer in evidence.finished_transfers(leader) if follower == name]
     for first, last in evidence.raft_from(name, leader).gaps(since_ns, evidence.end.time_ns):
         if first is not None and last is not None and first.time_ns >= since_ns:
+            if any(transfer.first < last and first < transfer.ended for transfer in transfers):
+                continue
             # The leader's pauses below PAUSE_NS are not recorded, so only the excess is known to be a wait.
             if last.time_ns - first.time_ns < PAUSE_NS + thresholds.IN_FLIGHT_NS:
                 continue

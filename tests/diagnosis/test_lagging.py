@@ -7,12 +7,13 @@ from raft_dissect.cluster.facts import Backlog
 from raft_dissect.diagnosis.lagging import lagging_followers
 from raft_dissect.observed.saturation import Saturation
 from raft_dissect.values import Place
+from tests.support.build import rewriting
 from tests.support.build.capture_files import pcap, read
 from tests.support.build.empty_facts import NOTHING
 from tests.support.build.scripts import Script
 from tests.support.build.tls_captures import sealed
 from tests.support.drive.command import run
-from tests.support.paths import TEST_DATA
+from tests.support.paths import PCAPS, TEST_DATA
 
 REPORTED = TEST_DATA / "reported"
 ENTRY, PAGE = (2, 1, bytes(8)), (2, 1, bytes(4096))
@@ -254,3 +255,19 @@ def test_a_follower_behind_a_lossy_path_is_not_said_to_need_only_time():
     line = run("health", str(TEST_DATA / "services/lossy-transfer.pcapng.xz")).out
     assert "check the path to it for packet loss" in line
     assert "wait until" not in line
+
+
+def test_a_follower_that_is_silent_while_snapshots_arrive_does_not_keep_stalling():
+    """Each snapshot takes about 5 s over its throttled link. The capture ends just after the last of them."""
+    kinds = [finding.kind for finding in analyze(REPORTED / "between-snapshots.pcap.xz").findings]
+    assert "server_stalls" not in kinds
+    assert {"lagging_follower", "slow_catch_up"} & {*kinds}
+
+
+def test_the_rejections_of_a_deposed_leaders_last_requests_are_no_catch_up_once_it_leads_again(tmp_path):
+    """Server 4 led term 3, whose queued requests are rejected in term 10, and leads term 22 to the end."""
+    blocks = rewriting.read(PCAPS / "s7-cowsql-0.22.1-nopv.pcap")
+    since_ns = rewriting.span(blocks)[0] + 5 * 10**9
+    late = [block for block in blocks if (block.time_ns or since_ns) >= since_ns]
+    findings = analyze(rewriting.write(late, tmp_path / "late.pcapng")).findings
+    assert "slow_catch_up" not in [finding.kind for finding in findings]
