@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, LinkFault, ServerName
     from raft_dissect.values import Place
 
+_CHECK_HANG = "run `sudo raft-dissect health` {} to see whether its process is hung, then check the firewalls"
+
 
 def blocked_links(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield one finding for each partition, and one for each server that cannot be reached in one direction."""
@@ -59,6 +61,12 @@ def exclusions(facts: ClusterFacts, moment: Place | None = None) -> list[LinkFau
     ]
     senders = Counter(sender for sender, _ in {fault[:2] for fault in current if fault.is_by_receiver})
     return [fault for fault in current if fault.is_reset or fault.is_by_middlebox or senders[fault.sender] > 1]
+
+
+def for_overflow(facts: ClusterFacts, name: ServerName) -> str | None:
+    """Return the action for a server whose listen backlog may be full; None if no link fault suggests that."""
+    is_possible = any(f.may_be_overflow and f.receiver == name and not f.ended for f in facts.link_faults)
+    return _CHECK_HANG.format("there") if is_possible else None
 
 
 def rejections_on_path(faults: Sequence[LinkFault]) -> Iterator[Step]:
@@ -240,11 +248,15 @@ def _rejected(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str,
 def _filtered(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:
     is_proven = any(fault.proves_firewall for fault in faults)
     cause = "a firewall" if is_proven else "a firewall or a partition"
-    text = Description(
+    summary = (
         f"connection attempts {link} {span.verb('got', 'have had')} no response {span.text}, although its "
-        f"host {span.verb('was', 'is')} up",
-        f"{cause} {span.verb('dropped', 'drops')} them",
+        f"host {span.verb('was', 'is')} up"
     )
+    if not is_proven and all(fault.may_be_overflow for fault in faults):
+        doubt = "Its process sent nothing, so a hang with a full listen backlog and a firewall look the same."
+        action = _CHECK_HANG.format(f"on {server(faults[0].receiver)}")
+        return "server_unresponsive", Description(summary, context=doubt), Advice(action)
+    text = Description(summary, f"{cause} {span.verb('dropped', 'drops')} them")
     check = Advice(
         f"check the firewalls and the network {link}", "A hung process with a full listen backlog looks the same."
     )

@@ -68,9 +68,11 @@ def _has_other_finding(facts: ClusterFacts, absence: Absence) -> bool:
         return absence.ended is not None and seconds_of(facts, absence) < RESTART_SECONDS
     links = (fault for fault in facts.link_faults if absence.server in (fault.sender, fault.receiver))
     is_blocked = any(
-        fault.kind != "loss" and absence.overlaps(fault.place, fault.ended or fault.last) for fault in links
+        (fault.may_be_overflow or (absence.kind == "cut_off" and fault.kind != "loss"))
+        and absence.overlaps(fault.place, fault.ended or fault.last)
+        for fault in links
     )
-    return absence.evidence in ("isolated", "handshake") or (absence.kind == "cut_off" and is_blocked)
+    return absence.evidence in ("isolated", "handshake") or is_blocked
 
 
 def _finding(facts: ClusterFacts, found: Health, times: Sequence[Absence]) -> Finding:

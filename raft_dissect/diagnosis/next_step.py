@@ -8,7 +8,7 @@ from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.recurrence import recurring
 from raft_dissect.cluster.thresholds import STABLE_NS
-from raft_dissect.diagnosis.blocked import exclusions, rejections_on_path
+from raft_dissect.diagnosis.blocked import exclusions, for_overflow, rejections_on_path
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import host_hints, slow_peers
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
@@ -441,7 +441,8 @@ def _for_absence(facts: ClusterFacts, absence: Absence) -> Step:
     elif absence.causes == ("address_changed",):
         default = Step("does not respond at its address", _for_address(facts, absence.server))
     elif absence.kind == "unresponsive":
-        default = default._replace(action=_for_silence(facts, absence) or default.action)
+        action = for_overflow(facts, absence.server) or _for_silence(facts, absence) or default.action
+        default = default._replace(action=action)
     return default
 
 

@@ -19,7 +19,7 @@ from raft_dissect.cluster.state.hosts import (
 )
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, possible_successors
 from raft_dissect.diagnosis.black_holes import black_holes
-from raft_dissect.diagnosis.blocked import exclusions
+from raft_dissect.diagnosis.blocked import exclusions, for_overflow
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.handshakes import interception, other_program
 from raft_dissect.diagnosis.words import listed, quorum_impact, server, servers
@@ -250,6 +250,15 @@ def _respondents(facts: ClusterFacts, view: HostView) -> set[ServerName]:
     return {*latest.granted, *(refusal.voter for refusal in latest.refused)}
 
 
+def _for_unreached(member: Member, probe: Probe) -> str:
+    if probe.outcome == "rejected":
+        return f"open port {split(probe.address)[1]} in the firewall on its host, or on the path to it"
+    host = "its host, its process" if probe.outcome == "timeout" else "its host"  # a full backlog drops SYNs too
+    if member.resolved:
+        return f"check {host}, the firewalls on the path, and that {listed(member.resolved, 'or')} is its address"
+    return f"check {host}, its address and the firewalls on the path"
+
+
 def _failed_probe(facts: ClusterFacts, view: HostView, name: ServerName, probe: Probe) -> Finding:
     action = "check its log, its load and its disk" if name == view.server else "run `sudo raft-dissect health` there"
     is_absent = any(absence.server == name and absence.ended is None for absence in facts.absences)
@@ -259,11 +268,7 @@ def _failed_probe(facts: ClusterFacts, view: HostView, name: ServerName, probe: 
     elif probe.outcome in _UNREACHED:
         origin = "its own host" if name == view.server else _origin(view)
         fault, detail = f"cannot be reached from {origin}", _UNREACHED[probe.outcome]
-        action = "check its host, its address and the firewalls on the path"
-        if resolved := dict(facts.listed)[name].resolved:
-            action = f"check its host, the firewalls on the path, and that {listed(resolved, 'or')} is its address"
-        if probe.outcome == "rejected":
-            action = f"open port {split(probe.address)[1]} in the firewall on its host, or on the path to it"
+        action = for_overflow(facts, name) or _for_unreached(dict(facts.listed)[name], probe)
     elif probe.is_closed:
         fault, detail = "closes new connections at once", "a proxy does so if the server behind it is down"
     elif is_sending(facts, name) and not is_absent and name not in view.disconnected:

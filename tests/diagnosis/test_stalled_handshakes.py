@@ -1,5 +1,8 @@
 """A peer hung before the check began. go-dqlite never repeats its handshake, so only the kernel knows of it."""
 
+import json
+import re
+
 import pytest
 
 from raft_dissect.values.host import StalledHandshake
@@ -62,3 +65,12 @@ def test_stalled_handshakes_with_a_working_leader_and_another_peer_implicate_the
     line = at_follower(tmp_path, [1, 3])
     assert "check for a proxy or a NAT rule on server node2" in line
     assert "has not answered" not in line
+
+
+@pytest.mark.parametrize(("name", "hung"), [("full-backlog", "10.77.0.1"), ("full-backlog.probed", "10.77.0.3")])
+def test_a_full_listen_backlog_is_not_called_a_firewall(name, hung):
+    """The server was stopped by SIGSTOP 150 s before the check, and its kernel has queued 4,096 connections."""
+    capture = str(TEST_DATA / f"services/{name}.pcapng.xz")
+    kinds = {found["kind"] for found in json.loads(run("report", "--json", capture).out)["findings"]}
+    assert kinds & {"server_unresponsive", "firewall"} == {"server_unresponsive"}
+    assert re.search(rf"server {hung} [^;]*: run .* to see whether its process is hung", run("health", capture).out)

@@ -125,6 +125,8 @@ class LinkFault(NamedTuple):
     """Whether `ended` is only the last attempt, because the capture would not show a recovery."""
     is_size_unknown: bool = False
     """Whether the lost segments may have been large. A trace does not show the data that its process never read."""
+    may_be_overflow: bool = False
+    """Whether the receiver's process may have hung long ago, so that its full listen backlog drops the attempts."""
 
     @property
     def proves_firewall(self) -> bool:

@@ -309,7 +309,8 @@ def _blocked_links(
             and _is_blocked(outage, found, evidence)
             and not _is_random_loss(outage, losses, facts, evidence)
         ):
-            yield _fault(outage, _kind(outage, evidence), evidence)
+            fault = _fault(outage, _kind(outage, evidence), evidence)
+            yield fault._replace(may_be_overflow=_may_be_overflow(outage, found, evidence))
 
 
 def _is_blocked(outage: Outage, others: Sequence[Outage], evidence: Evidence) -> bool:
@@ -367,6 +368,15 @@ def _fault(outage: Outage, kind: LinkFaultKind, evidence: Evidence) -> LinkFault
         is_unsent=all(lost.kind in ("unresolved", "unreachable") and not lost.by for lost in outage.failures),
         is_size_unknown=_is_size_unknown(outage.failures),
     )
+
+
+def _may_be_overflow(outage: Outage, others: Sequence[Outage], evidence: Evidence) -> bool:
+    """Whether only SYNs failed, to a host that sent keep-alives, while its process neither sent data nor dialled."""
+    if not all(map(_is_timeout, outage.failures)) or any(other.sender == outage.receiver for other in others):
+        return False
+    name, failed_ns = outage.receiver, outage.last_failure_ns(evidence.end)
+    working = evidence.raft_from(name) | evidence.requests_from(name) | evidence.at_port(name, "served")
+    return evidence.packets(name).last_until(failed_ns) is not None and working.last_until(failed_ns) is None
 
 
 def _is_selective(outage: Outage, evidence: Evidence) -> bool:

@@ -40,7 +40,9 @@ def cut_off(facts: ClusterFacts, observers: Observers, evidence: Evidence) -> It
         name = hub if is_alone else _without_leader(fault, hub, facts, evidence)
         if name is not None and not (is_ambiguous and name == hub):
             ended = fault.ended or _follows_another(name, fault, facts, evidence)
-            yield Episode(name, attempts("link unanswered", "observer answered"), fault.place, fault.place, ended)
+            is_untested = fault.may_be_overflow and name == fault.receiver
+            outcomes = attempts("host answered" if is_untested else "link unanswered", "observer answered")
+            yield Episode(name, outcomes, fault.place, fault.place, ended)
 
 
 def _may_be_observer(name: ServerName, facts: ClusterFacts, evidence: Evidence) -> bool:

@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import socket
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -112,6 +113,19 @@ def hung_long_ago(lab: Lab) -> None:
     lab.inflict("hang", hung)
     clock.sleep(30)
     lab.judge(Truth([NO_LEADER], [leader, hung], elsewhere=any_of([hung])), lab.check("--quiet", [sound]))
+
+
+def full_backlog(lab: Lab) -> None:
+    """A follower has been hung for so long that its kernel drops SYNs, as a firewall would."""
+    leader, _, hung = lab.members
+    lab.inflict("hang", hung)
+    with suppress(TimeoutError):
+        while True:
+            with lab.network.socket(0, socket.AF_INET, socket.SOCK_STREAM) as client:
+                client.settimeout(2)
+                client.connect((lab.network.ip(hung), lab.cluster.port))
+    clock.sleep(60)
+    lab.expect(Truth([DEGRADED], [hung], "is paused", "its process"), [leader, hung])
 
 
 def mute_voter(lab: Lab) -> None:
@@ -289,6 +303,7 @@ SCENARIOS = {
     "name-gone": Scenario(name_gone, surroundings=Surroundings(addressing="names-ipv4")),
     "new-address": Scenario(new_address, surroundings=Surroundings(addressing="names-ipv6")),
     "changed-address": Scenario(changed_address),
+    "full-backlog": Scenario(full_backlog),
     "hung-long-ago": Scenario(hung_long_ago),
     "mute-voter": Scenario(mute_voter, loaded=True),
     "slow-disks": Scenario(slow_disks, loaded=True),
