@@ -8,6 +8,7 @@ import pytest
 
 from raft_dissect import analyze
 from tests.drills.stored import diagnosed
+from tests.support.build import rewriting
 from tests.support.build.absences import facts
 from tests.support.build.heartbeats import heartbeats
 from tests.support.build.packets import Address, Connection
@@ -217,3 +218,10 @@ def test_only_a_prompt_election_shows_that_the_observer_was_not_alone_in_losing_
         script.at(time).append(3, 2, 3, (1, 1)).result(2, 3, 3, 1)
     found = facts(script)
     assert [absence.evidence != "isolated" for absence in found.absences if absence.server == 1] == [is_cleared]
+
+
+def test_a_leader_that_returns_from_a_partition_and_steps_down_does_not_conclude_that_nobody_leads(tmp_path):
+    """The others elected a leader during the partition. The capture ends 4 ms after server 5 learns their term."""
+    (path,) = (TEST_DATA / "drills").glob("0706-*/at5.wire.*")
+    late = rewriting.write(rewriting.suffix(rewriting.read(path), 40.9), tmp_path / "late.pcapng")
+    assert run("health", str(late)).out.startswith("unknown")

@@ -266,8 +266,6 @@ def test_a_follower_that_is_silent_while_snapshots_arrive_does_not_keep_stalling
 
 def test_the_rejections_of_a_deposed_leaders_last_requests_are_no_catch_up_once_it_leads_again(tmp_path):
     """Server 4 led term 3, whose queued requests are rejected in term 10, and leads term 22 to the end."""
-    blocks = rewriting.read(PCAPS / "s7-cowsql-0.22.1-nopv.pcap")
-    since_ns = rewriting.span(blocks)[0] + 5 * 10**9
-    late = [block for block in blocks if (block.time_ns or since_ns) >= since_ns]
+    late = rewriting.suffix(rewriting.read(PCAPS / "s7-cowsql-0.22.1-nopv.pcap"), 5)
     findings = analyze(rewriting.write(late, tmp_path / "late.pcapng")).findings
     assert "slow_catch_up" not in [finding.kind for finding in findings]

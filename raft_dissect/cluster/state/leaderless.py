@@ -392,7 +392,7 @@ def _has_voters(facts: ClusterFacts, members: Quorum, gap: Leaderless) -> bool |
     rounds = [e for e in facts.elections if e.place >= gap.first and e.candidate != facts.vantage]
     if gap.seconds <= 2 * facts.election_timeout_seconds:  # a voter that refused may still be following the leader
         rounds = [election for election in rounds if not is_refused_for_leader(election)]
-    is_alone = facts.vantage is not None and not rounds and not members.missing
+    is_alone = facts.vantage is not None and not rounds and all(a.server == facts.vantage for a in members.missing)
     return False if is_alone or (sees_two and _observers(facts)) else None
 
 

@@ -69,6 +69,12 @@ def prefix(blocks: Sequence[Block], end_ns: int) -> list[Block]:
     return [block for block in blocks if block.time_ns is None or block.time_ns <= end_ns]
 
 
+def suffix(blocks: Sequence[Block], skipped_seconds: float) -> list[Block]:
+    """The file as it would be if the capture had been started later."""
+    begin_ns = span(blocks)[0] + int(skipped_seconds * 1e9)
+    return [block for block in blocks if block.time_ns is None or block.time_ns >= begin_ns]
+
+
 def with_drops(blocks: Sequence[Block], begin_ns: int, end_ns: int) -> list[Block]:
     """Remove the packets of a period, and record that as a live capture does (docs/compatibility.md)."""
     kept = [block for block in blocks if block.type != _PACKET or not begin_ns <= (block.time_ns or 0) <= end_ns]
