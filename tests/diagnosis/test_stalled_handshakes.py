@@ -74,3 +74,10 @@ def test_a_full_listen_backlog_is_not_called_a_firewall(name, hung):
     kinds = {found["kind"] for found in json.loads(run("report", "--json", capture).out)["findings"]}
     assert kinds & {"server_unresponsive", "firewall"} == {"server_unresponsive"}
     assert re.search(rf"server {hung} [^;]*: run .* to see whether its process is hung", run("health", capture).out)
+
+
+def test_a_process_that_keeps_dialling_through_a_partition_is_never_suspected_of_a_hang():
+    """Both members of LXD run. Their SYNs and keep-alives are dropped, and neither sends data."""
+    events = run("events", str(TEST_DATA / "reported/partition-keep-alives.pcap.xz")).out
+    assert "Network partition" in events
+    assert "Its process sent nothing" not in " ".join(events.split())

@@ -371,12 +371,16 @@ def _fault(outage: Outage, kind: LinkFaultKind, evidence: Evidence) -> LinkFault
 
 
 def _may_be_overflow(outage: Outage, others: Sequence[Outage], evidence: Evidence) -> bool:
-    """Whether only SYNs failed, to a host that sent keep-alives, while its process neither sent data nor dialled."""
-    if not all(map(_is_timeout, outage.failures)) or any(other.sender == outage.receiver for other in others):
+    """Whether only SYNs failed, to a host that exchanges keep-alives, while its process neither sent nor dialled."""
+    name = outage.receiver
+    if not all(map(_is_timeout, outage.failures)) or any(other.sender == name for other in others):
         return False
-    name, failed_ns = outage.receiver, outage.last_failure_ns(evidence.end)
+    dialled = (held for client, _, route in evidence.visits if client == name for held in route.open)
+    shared = (held for *ends, route in evidence.visits if name in ends for held in route.open)
+    if any(held.found is None for held in dialled) or not any(held.is_acknowledged for held in shared):
+        return False
     working = evidence.raft_from(name) | evidence.requests_from(name) | evidence.at_port(name, "served")
-    return evidence.packets(name).last_until(failed_ns) is not None and working.last_until(failed_ns) is None
+    return working.last_until(outage.last_failure_ns(evidence.end)) is None
 
 
 def _is_selective(outage: Outage, evidence: Evidence) -> bool:
