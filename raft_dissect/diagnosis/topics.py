@@ -145,6 +145,7 @@ TOPICS: dict[str, Topic] = {
         (
             Step("Check the route and the link on both hosts: `ip route get PEER`, and `ip -s link` for drops."),
             Step("Check the firewalls on both hosts (`sudo nft list ruleset`, `sudo iptables -S`) and between them."),
+            Step("Run `ss -tln` on the peer. If `Recv-Q` exceeds `Send-Q`, its process has stopped accepting."),
             Step(
                 "If only large packets are lost, run `ping -M do -s SIZE PEER`, where `SIZE` is the MTU that "
                 "`ip link` shows minus 28 (48 for IPv6). If that fails while a plain ping works, lower the "
