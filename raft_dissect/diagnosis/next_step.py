@@ -458,7 +458,7 @@ def _for_address(facts: ClusterFacts, name: ServerName) -> str:
     if host := facts.new_host(name):
         return f"check whether it has moved to {host}"
     if any((found.server, found.basis, found.is_over) == (name, "new_host", False) for found in facts.rebindings):
-        return "check its firewall, and that its host still has that address"
+        return "check its process, its firewall, and that its host still has that address"
     return "check which host has that address"
 
 

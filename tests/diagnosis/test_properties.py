@@ -134,6 +134,11 @@ _EXCEPTIONS = {
     "drops": {
         "without its messages, a peer that has moved is only unreachable": ("services/moved-and-partitioned.pcapng",),
     },
+    "IPv6": {
+        "the sockets of a removed IPv6 address send keep-alives, like those of a hung process": (
+            "services/full-backlog.pcapng",
+        ),
+    },
     "snaplen": {
         "with some TLS records hidden, a deposed leader seems to be hung": ("reported/moved-beside-spare.pcap",),
     },

@@ -377,7 +377,7 @@ def _may_be_overflow(outage: Outage, others: Sequence[Outage], evidence: Evidenc
         return False
     dialled = (held for client, _, route in evidence.visits if client == name for held in route.open)
     shared = (held for *ends, route in evidence.visits if name in ends for held in route.open)
-    if any(held.found is None for held in dialled) or not any(held.is_acknowledged for held in shared):
+    if any(held.found is None for held in dialled) or not any(held.found and held.is_acknowledged for held in shared):
         return False
     working = evidence.raft_from(name) | evidence.requests_from(name) | evidence.at_port(name, "served")
     return working.last_until(outage.last_failure_ns(evidence.end)) is None
