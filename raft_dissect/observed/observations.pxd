@@ -8,7 +8,7 @@ from raft_dissect.observed.activity cimport Activity, Timeline
 cdef class ObservedConnection:
     cdef public Activity sent, served, answered, first
     cdef public object observations, client, server, accepted, found, handshake, saturation, hello, alert, end
-    cdef public object round_trips, keep_alive
+    cdef public object round_trips, keep_alive, acknowledged_ns
     cdef public bint is_acknowledged, is_fatal, is_half_open, is_synthesized, is_over
     cdef object _client_ns, _idle_ns
 

@@ -150,6 +150,7 @@ class ObservedConnection:
         "_client_ns",
         "_idle_ns",
         "accepted",
+        "acknowledged_ns",
         "alert",
         "answered",
         "client",
@@ -187,6 +188,8 @@ class ObservedConnection:
         """The direction of the first captured packet."""
         self.is_acknowledged = False
         """Whether the server's host responded to a packet from the client. Keep-alives from the server do not count."""
+        self.acknowledged_ns = 0
+        """The time of that response. It is only meaningful if `is_acknowledged`."""
         self._client_ns = 0
         """The time of the client's latest packet, until one has been acknowledged."""
         self.keep_alive: Place | None = None
@@ -221,6 +224,7 @@ class ObservedConnection:
             self._client_ns = time_ns
         elif time_ns - self._client_ns <= _BRIEF_NS:
             self.is_acknowledged = not has_payload or self.sent.last_ns >= self._client_ns
+            self.acknowledged_ns = time_ns
 
     def note_idle_ack(self, by_client: bool, place: Place, idle_ns: int) -> Place | None:
         """Record a bare ACK that came `idle_ns` after the last data. Return an earlier keep-alive that was lost.

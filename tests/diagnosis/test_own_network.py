@@ -260,7 +260,8 @@ def test_a_member_without_a_leader_says_that_data_for_its_port_is_missing():
 
 def test_a_peer_that_may_have_lost_its_ipv6_address_may_also_have_a_firewall():
     """The firewall of fd77::3 drops packets to its port, and only its open sockets still send."""
-    assert "fd77::3 does not respond at its address: check its firewall, and" in line("peer-drops-port-ipv6")
+    found = line("peer-drops-port-ipv6")
+    assert "fd77::3 does not respond at its address: check its process, its firewall, and" in found
 
 
 def test_a_rule_that_resets_only_new_outbound_connections_blames_no_peer():

@@ -81,3 +81,10 @@ def test_a_process_that_keeps_dialling_through_a_partition_is_never_suspected_of
     events = run("events", str(TEST_DATA / "reported/partition-keep-alives.pcap.xz")).out
     assert "Network partition" in events
     assert "Its process sent nothing" not in " ".join(events.split())
+
+
+def test_keep_alives_that_get_through_after_a_partition_do_not_suggest_a_hang():
+    """Member 2 was cut off for 22 s, and its process ran throughout."""
+    capture = TEST_DATA / "drills/20415-go-clear-3-partition-leader-ends-ipv4-20ms-late15/at2.probe.late.pcapng.xz"
+    kinds = {found["kind"] for found in json.loads(run("report", "--json", str(capture)).out)["findings"]}
+    assert kinds & {"server_unresponsive", "firewall"} == {"firewall"}

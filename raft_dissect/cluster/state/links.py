@@ -377,10 +377,12 @@ def _may_be_overflow(outage: Outage, others: Sequence[Outage], evidence: Evidenc
         return False
     dialled = (held for client, _, route in evidence.visits if client == name for held in route.open)
     shared = (held for *ends, route in evidence.visits if name in ends for held in route.open)
-    if any(held.found is None for held in dialled) or not any(held.found and held.is_acknowledged for held in shared):
+    failed_ns = outage.last_failure_ns(evidence.end)
+    is_kept_alive = any(held.found and held.is_acknowledged and held.acknowledged_ns <= failed_ns for held in shared)
+    if not is_kept_alive or any(held.found is None for held in dialled):
         return False
     working = evidence.raft_from(name) | evidence.requests_from(name) | evidence.at_port(name, "served")
-    return working.last_until(outage.last_failure_ns(evidence.end)) is None
+    return working.last_until(failed_ns) is None
 
 
 def _is_selective(outage: Outage, evidence: Evidence) -> bool:
