@@ -163,7 +163,7 @@ def test_connections_that_are_reset_immediately_are_evicted_like_others(monkeypa
         for number, connection in enumerate(hostile_connections(800), 1):
             for frame in (connection.syn(), connection.rst(0)):
                 under_test.feed(Packet(frame, START, 1, len(frame), number))
-        assert tracemalloc.get_traced_memory()[1] < MEBIBYTE
+        assert tracemalloc.get_traced_memory()[1] < 2 * MEBIBYTE  # about 1 MB with eviction, and 4 MB without
     finally:
         tracemalloc.stop()
 
