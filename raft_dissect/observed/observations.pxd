@@ -8,9 +8,9 @@ from raft_dissect.observed.activity cimport Activity, Timeline
 cdef class ObservedConnection:
     cdef public Activity sent, served, answered, first
     cdef public object observations, client, server, accepted, found, handshake, saturation, hello, alert, end
-    cdef public object round_trips, keep_alive, acknowledged_ns
+    cdef public object round_trips, keep_alive, client_ns
     cdef public bint is_acknowledged, is_fatal, is_half_open, is_synthesized, is_over
-    cdef object _client_ns, _idle_ns
+    cdef object _idle_ns
 
     cpdef note_ack(self, by_client, time_ns, has_payload)
     cpdef timeline(self, str evidence_kind)

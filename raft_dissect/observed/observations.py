@@ -147,13 +147,12 @@ class ObservedConnection:
     """One TCP connection."""
 
     __slots__ = (
-        "_client_ns",
         "_idle_ns",
         "accepted",
-        "acknowledged_ns",
         "alert",
         "answered",
         "client",
+        "client_ns",
         "end",
         "first",
         "found",
@@ -188,10 +187,8 @@ class ObservedConnection:
         """The direction of the first captured packet."""
         self.is_acknowledged = False
         """Whether the server's host responded to a packet from the client. Keep-alives from the server do not count."""
-        self.acknowledged_ns = 0
-        """The time of that response. It is only meaningful if `is_acknowledged`."""
-        self._client_ns = 0
-        """The time of the client's latest packet, until one has been acknowledged."""
+        self.client_ns = 0
+        """The time of the client's latest packet, until one has been acknowledged; then the time of that one."""
         self.keep_alive: Place | None = None
         """The server's latest keep-alive, unless the client's host has responded."""
         self._idle_ns = 0
@@ -221,10 +218,9 @@ class ObservedConnection:
     def note_ack(self, by_client: bool, time_ns: int, has_payload: bool) -> None:
         """Record a packet with the ACK flag. The keep-alives of both sides often cross."""
         if by_client:
-            self._client_ns = time_ns
-        elif time_ns - self._client_ns <= _BRIEF_NS:
-            self.is_acknowledged = not has_payload or self.sent.last_ns >= self._client_ns
-            self.acknowledged_ns = time_ns
+            self.client_ns = time_ns
+        elif time_ns - self.client_ns <= _BRIEF_NS:
+            self.is_acknowledged = not has_payload or self.sent.last_ns >= self.client_ns
 
     def note_idle_ack(self, by_client: bool, place: Place, idle_ns: int) -> Place | None:
         """Record a bare ACK that came `idle_ns` after the last data. Return an earlier keep-alive that was lost.

@@ -378,7 +378,7 @@ def _may_be_overflow(outage: Outage, others: Sequence[Outage], evidence: Evidenc
     dialled = (held for client, _, route in evidence.visits if client == name for held in route.open)
     shared = (held for *ends, route in evidence.visits if name in ends for held in route.open)
     failed_ns = outage.last_failure_ns(evidence.end)
-    is_kept_alive = any(held.found and held.is_acknowledged and held.acknowledged_ns <= failed_ns for held in shared)
+    is_kept_alive = any(held.found and held.is_acknowledged and held.client_ns <= failed_ns for held in shared)
     if not is_kept_alive or any(held.found is None for held in dialled):
         return False
     working = evidence.raft_from(name) | evidence.requests_from(name) | evidence.at_port(name, "served")
