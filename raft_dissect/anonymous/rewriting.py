@@ -203,6 +203,10 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         is_port_taken=facts.is_port_taken,
         lacks_info=facts.lacks_info,
         oom_kills=facts.oom_kills,
+        redirections=tuple(
+            found._replace(address=pseudonym(found.address), target=pseudonym(found.target))
+            for found in facts.redirections
+        ),
     )
 
 

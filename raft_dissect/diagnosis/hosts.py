@@ -8,6 +8,7 @@ from raft_dissect.cluster.state.hosts import has_leader, is_blocked, is_hung, is
 from raft_dissect.diagnosis import memory
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.probes import certificate_faults, peer_faults
+from raft_dissect.diagnosis.redirections import redirected
 from raft_dissect.diagnosis.words import SAFE_RESTART, listed, quorum_impact, server, servers
 from raft_dissect.util.addresses import split
 from raft_dissect.util.quorum import majority
@@ -29,7 +30,7 @@ FREE_SPACE = "free some space, but delete nothing in the data directory"
 CHECK_PAUSE = "check what stops or freezes it"
 _RUN_DISK = Advice("run `sudo raft-dissect disk` before you change anything")
 _CHECK_LINK = "check `ip link` on its host, its cable and its switch port"
-_CHECK_OUTBOUND = Advice("check the outbound rules of its own firewall, `ip rule` and `tc qdisc`")
+_CHECK_OUTBOUND = Advice("check the outbound rules of its own firewall, its NAT rules, `ip rule` and `tc qdisc`")
 _AIO_FAULTS = {
     "unsupported": ("its kernel has no asynchronous I/O", "check whether it needs a kernel with CONFIG_AIO"),
     "exhausted": ("its host has reached the limit for asynchronous I/O", "raise `fs.aio-max-nr` with `sysctl`"),
@@ -65,6 +66,7 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
         yield _finding("misconfigured", name, Description(summary), advice)
     elif lacks_address(facts, view):
         yield _address_missing(facts, view, name, own)
+    yield from redirected(facts, view, name)
     yield from _network(facts, view, name)
     if (owner := next((other for other, member in facts.listed if member.address == host.id_of), None)) is not None:
         text = Description(f"has the id of {server(owner)}", "its data directory may be a copy of that member's")
@@ -374,6 +376,8 @@ def _connections(facts: ClusterFacts, view: HostView, name: ServerName, own: Mem
         yield _listener(facts, view, name, own, process)
     elif process.is_paused or view.own_probe == "stalled" or view.is_outsider or lacks_address(facts, view):
         return
+    elif any(detour.member == name for detour in view.detours):
+        return  # the NAT rule has its own finding
     elif any(fault.receiver == name and not fault.ended and fault.may_be_mtu for fault in facts.link_faults):
         return  # the link's own finding names the MTU
     elif name in view.closing and not has_leader(facts, view):
@@ -399,7 +403,8 @@ def _formerly_blocked(facts: ClusterFacts, view: HostView, name: ServerName) -> 
 def _blocked(view: HostView, name: ServerName) -> Finding:
     """Describe a host that ignores or resets connections. It also ignores the frames for another MAC address."""
     peers, mac = servers(view.attempts.failing), view.attempts.other_mac
-    fault, action = f"does not answer the packets from {peers}", "check the firewall of its host, and its routes"
+    fault = f"does not answer the packets from {peers}"
+    action = "check the firewall of its host, its NAT rules and its routes"
     if view.attempts.is_resetting:
         fault, action = f"its host resets the connections from {peers}", "check its firewall and its NAT rules"
     elif view.attempts.is_unresolvable:

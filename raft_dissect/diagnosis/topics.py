@@ -166,8 +166,8 @@ TOPICS: dict[str, Topic] = {
             ),
             Step("Do not give a member a virtual IP address: on failover, the address moves but the member stays."),
             Step(
-                "Check the source address with `ip route get PEER`, and look for NAT rules that rewrite it with "
-                "`sudo iptables -t nat -S`."
+                "Check the source address with `ip route get PEER`. Look for NAT rules that rewrite it, or redirect "
+                "the port, with `sudo iptables -t nat -S`."
             ),
             Step(
                 "If only established connections fail, check the stateful firewalls and NAT gateways on the path for "

@@ -21,10 +21,13 @@ from typing import TYPE_CHECKING, NoReturn
 from raft_dissect.capture.host_records import decode_facts, encode_facts
 from raft_dissect.capture.interfaces.namespaces import has_other_network, network_of
 from raft_dissect.capture.interfaces.privileges import drop_privileges
+from raft_dissect.host.conntrack import translations
 from raft_dissect.host.inspection import inspections, with_addresses
 from raft_dissect.host.load import counters, load_between
 from raft_dissect.host.probes import Api, probe, resolve
 from raft_dissect.host.process import SlowAppends, appending, is_suspended
+from raft_dissect.host.redirections import with_redirections
+from raft_dissect.util.addresses import port_number
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -113,8 +116,10 @@ def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None,
     readings = deque([counters(pid) if pid else None], maxlen=_LOAD_READINGS)
 
     def send(facts: HostFacts, server: LocalServer | None, *, is_first: bool) -> None:
+        translated = translations(_member_ports(facts)) if server else []
         drop_privileges(user, is_loaded=True)
         facts = with_addresses(facts._replace(members=resolve(facts.members)) if resolves else facts, server)
+        facts = with_redirections(facts, server, translated)
         if is_first or not probes:
             parent.sendall(encode_facts(_with_load(facts, server, readings[0])) + b"\n")
         if probes:
@@ -134,6 +139,10 @@ def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None,
             has_news = partial(_has_news, appends, len(stalls), unsuspended)
             if not _run_round(job, parent, wait) or wait([parent.fileno()], _PAUSE_SECONDS, has_news):
                 return
+
+
+def _member_ports(facts: HostFacts) -> set[int]:
+    return {port for member in facts.members if (port := port_number(member.address))}
 
 
 def _has_news(appends: SlowAppends, known_stalls: int, unsuspended: LocalServer | None) -> bool:

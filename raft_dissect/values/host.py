@@ -173,6 +173,18 @@ class ReceiveGap(NamedTuple):
     """The time since the connection last received data in order. It may have been idle for part of that time."""
 
 
+class Redirection(NamedTuple):
+    """Where this host's NAT rules lead the connections to a member: its own to a peer, or the peers' to its server."""
+
+    address: str
+    target: str
+    is_local: bool
+    """Whether the target is an address of this host."""
+    is_answered: bool
+    idle_seconds: int
+    """The age of the latest such connection's last packet."""
+
+
 class KernelCounters(NamedTuple):
     """The kernel's totals for the network card below a server's address, and for its network namespace."""
 
@@ -328,6 +340,7 @@ class HostFacts(NamedTuple):
     """Whether go-dqlite's `info.yaml` is missing or damaged. Only a start reads it."""
     oom_kills: OomKills | None = None
     """For a running server, they ended its predecessors."""
+    redirections: tuple[Redirection, ...] = ()
 
     @property
     def has_default_timers(self) -> bool:

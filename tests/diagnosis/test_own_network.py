@@ -49,7 +49,9 @@ def test_refusals_by_the_own_firewall_do_not_make_the_peers_down():
 @pytest.mark.parametrize("name", ["outbound-dropped", "outbound-dropped.probed"])
 def test_a_host_that_drops_its_own_packets_blames_no_peer(name):
     """The follower's firewall drops all outgoing packets to the cluster's port."""
-    assert line(name).endswith(": check the outbound rules of its own firewall, `ip rule` and `tc qdisc`\n")
+    assert line(name).endswith(
+        ": check the outbound rules of its own firewall, its NAT rules, `ip rule` and `tc qdisc`\n"
+    )
 
 
 def test_a_server_behind_the_default_reject_rule_is_not_down():
@@ -178,7 +180,7 @@ def test_a_member_without_a_leader_is_not_told_that_no_action_is_needed():
 def test_a_routing_rule_that_prohibits_connections_does_not_implicate_the_leaders_firewall():
     """On node1, `ip rule` prohibits the cluster's port, so that `connect` fails with EACCES."""
     found = line("prohibited-by-rule")
-    assert found.endswith("check the outbound rules of its own firewall, `ip rule` and `tc qdisc`\n")
+    assert found.endswith("check the outbound rules of its own firewall, its NAT rules, `ip rule` and `tc qdisc`\n")
     assert "firewall at" not in found
 
 

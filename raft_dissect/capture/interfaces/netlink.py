@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 LOOPBACK_INDEX = 1
+NESTED = 0x8000
+"""NLA_F_NESTED: the value of this attribute is a list of attributes."""
 _HEADER = struct.Struct("=IHHII")
 _LINK = struct.Struct("=xxHiI4x")
 """`struct ifinfomsg`: hardware type, index and flags."""
@@ -112,6 +114,10 @@ class NetlinkSocket:
         ((_, response),) = self._request(kind, _ACK, body)
         return response
 
+    def dump(self, kind: int, body: bytes) -> Iterator[bytes]:
+        """Yield the body of each entry of a table; raises OSError. Close the socket if some are left unread."""
+        return (response for _, response in self._request(kind, _DUMP, body))
+
     def _request(self, kind: int, flags: int, body: bytes) -> Iterator[tuple[int, bytes]]:
         """Yield the flags and the body of each response; raises OSError."""
         self._socket.send(_HEADER.pack(_HEADER.size + len(body), kind, _REQUEST | flags, 0, 0) + body)
@@ -172,7 +178,7 @@ class RouteSocket(NetlinkSocket):
                 bool(state & (_INCOMPLETE | _FAILED)),
                 ifindex,
             )
-            for _, body in self._request(_GET_NEIGHBOUR, _DUMP, bytes(_NEIGHBOUR.size))
+            for body in self.dump(_GET_NEIGHBOUR, bytes(_NEIGHBOUR.size))
             for family, ifindex, state in [_NEIGHBOUR.unpack_from(body)]
             if family in (socket.AF_INET, socket.AF_INET6)
             if not state & _NO_ARP  # an interface without ARP gives every neighbour its own MAC address
@@ -182,11 +188,11 @@ class RouteSocket(NetlinkSocket):
         """The kernel's message about a route; empty if there is none."""
         family = socket.AF_INET6 if ":" in destination else socket.AF_INET
         try:
-            packed = socket.inet_pton(family, destination)
-            bits = 8 * len(packed)
-            request = _ROUTE.pack(family, bits, bits if source else 0, 0, flags) + _packed(_DESTINATION, packed)
+            address = socket.inet_pton(family, destination)
+            bits = 8 * len(address)
+            request = _ROUTE.pack(family, bits, bits if source else 0, 0, flags) + packed(_DESTINATION, address)
             if source:
-                request += _packed(_SOURCE, socket.inet_pton(family, source))
+                request += packed(_SOURCE, socket.inet_pton(family, source))
             return self.query(_GET_ROUTE, request)
         except OSError:
             return b""
@@ -222,15 +228,16 @@ def _link(body: bytes) -> Link:
     )
 
 
-def _packed(kind: int, value: bytes) -> bytes:
-    return _ATTRIBUTE.pack(_ATTRIBUTE.size + len(value), kind) + value
+def packed(kind: int, value: bytes) -> bytes:
+    """One attribute of a request, with its padding."""
+    return _ATTRIBUTE.pack(_ATTRIBUTE.size + len(value), kind) + value.ljust(_aligned(len(value)), b"\0")
 
 
 def attribute(body: bytes, at: int, wanted: int) -> bytes:
     """The value of one attribute in the list that begins at an offset; empty if the attribute is missing."""
     while at < len(body):
         length, kind = _ATTRIBUTE.unpack_from(body, at)
-        if kind == wanted:
+        if kind & ~NESTED == wanted:
             return body[at + _ATTRIBUTE.size : at + length]
         at += _aligned(length)
     return b""

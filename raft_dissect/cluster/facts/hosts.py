@@ -124,6 +124,16 @@ class PeerGap(NamedTuple):
     """Whether random loss is no explanation: it has lasted too long, and no retransmission on the path succeeded."""
 
 
+class Detour(NamedTuple):
+    """A NAT rule on an inspected host that keeps connections from a member, which may be the local server."""
+
+    member: ServerName
+    target: str
+    is_answered: bool
+    reached: ServerName | None
+    """The member whose address the target is."""
+
+
 DialOutcome = Literal["accepted", "refused"] | None
 """How a peer has answered this host's connection attempts; None if there was no attempt, or no answer."""
 
@@ -195,11 +205,18 @@ class HostView(NamedTuple):
     is_looped: bool = False
     """Whether the local server receives its own Raft messages, because a peer's address leads back to it."""
     gaps: tuple[PeerGap, ...] = ()
+    detours: tuple[Detour, ...] = ()
+
+    @property
+    def redirected(self) -> tuple[ServerName, ...]:
+        """The peers from which this host's NAT rules keep its connections."""
+        return tuple(detour.member for detour in self.detours if detour.member != self.server)
 
     @property
     def misled(self) -> tuple[ServerName, ...]:
         """The peers to which this host's packets may not be addressed, so that a failure says nothing about them."""
-        return tuple(name for name in (*self.shadowed, *self.same_address, *self.misresolved) if name != self.server)
+        names = *self.shadowed, *self.redirected, *self.same_address, *self.misresolved
+        return tuple(name for name in names if name != self.server)
 
     @property
     def overdue(self) -> tuple[ServerName, ...]:

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 _HUB, _PROXY_PORT = 0, 3128
 _SO_SNDBUFFORCE, _DISCARD_PORT = 32, 9
 _BLACK_HOLE = "full-sized packets from .* are lost"
+_REDIRECTED = "a NAT rule on the host of .* redirects"
 
 
 def _shell(lab: Lab, host: int, script: str) -> None:
@@ -114,7 +115,25 @@ def egress_proxy(lab: Lab) -> None:
 def dials_itself(lab: Lab) -> None:
     leader, _, victim = lab.members
     _redirect_peers(lab, victim, lab.cluster.port)
-    lab.expect_later(Truth([DEGRADED], [victim], "Raft messages to itself"), [victim, leader])
+    lab.expect_later(Truth([DEGRADED], [victim], _REDIRECTED), [victim, leader])
+
+
+def redirected_peer(lab: Lab) -> None:
+    """The leader's host leads the connections for one follower to the other, which must implicate neither."""
+    leader, reached, dialled = lab.members
+    match, target = f"-d {lab.network.ip(dialled)}", lab.network.ip(reached)
+    _shell(lab, leader, f"iptables -t nat -A OUTPUT -p tcp {match} -j DNAT --to-destination {target}")
+    _shell(lab, leader, f"ss -K dport = {lab.cluster.port}")
+    lab.expect_later(Truth([DEGRADED], [leader], _REDIRECTED), [leader])
+
+
+def stale_port_mapping(lab: Lab) -> None:
+    """A follower's host still forwards the cluster's port to a container that is gone."""
+    victim, port = lab.members[2], lab.cluster.port
+    _shell(lab, victim, f"iptables -t nat -A PREROUTING -p tcp --dport {port} -j DNAT --to-destination 172.17.0.2")
+    _shell(lab, victim, "ip link add docker0 up type bridge; ip address add 172.17.0.1/16 dev docker0")
+    _shell(lab, victim, "sysctl -w net.ipv4.ip_forward=1; ss -K state established")
+    lab.expect_later(Truth([DEGRADED], [victim], _REDIRECTED), [victim, lab.members[0]])
 
 
 def saturated_uplink(lab: Lab) -> None:
