@@ -14,7 +14,7 @@ from raft_dissect.streams.fragments import Fragments
 from raft_dissect.streams.segments import Fragment, Segment, decode_segment, host_text
 from raft_dissect.values import CaptureProblem, Endpoint, Member, Packet, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
-from raft_dissect.values.host import HostFacts, Probe, ServerProcess
+from raft_dissect.values.host import HostFacts, Probe, Redirection, ServerProcess
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -133,6 +133,10 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
             denied_ns=old.denied_ns,
         )
 
+    def redirection(old: Redirection) -> Redirection:
+        source = old.foreign_source and pseudonym(old.foreign_source)
+        return old._replace(address=pseudonym(old.address), target=pseudonym(old.target), foreign_source=source)
+
     process = facts.process and ServerProcess(
         started_ns=facts.process.started_ns,
         is_listening=facts.process.is_listening,
@@ -203,10 +207,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         is_port_taken=facts.is_port_taken,
         lacks_info=facts.lacks_info,
         oom_kills=facts.oom_kills,
-        redirections=tuple(
-            found._replace(address=pseudonym(found.address), target=pseudonym(found.target))
-            for found in facts.redirections
-        ),
+        redirections=tuple(map(redirection, facts.redirections)),
     )
 
 

@@ -159,7 +159,7 @@ KINDS: dict[str, Kind] = {
         "the local host rejects its server's connections", "network", effects=_UNREACHABLE_EFFECTS
     ),
     "redirected": _direct(
-        "a local NAT rule diverts connections", "addresses", effects=(*_UNREACHABLE_EFFECTS, "member_offline")
+        "a local NAT rule breaks connections", "addresses", effects=(*_UNREACHABLE_EFFECTS, "member_offline")
     ),
     "mtu_black_hole": _direct(
         "a probe or a host shows that only large packets are lost",

@@ -20,23 +20,31 @@ _USUAL_CAUSE = "A container's published port or a port forward adds such a rule.
 
 def redirected(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[Finding]:
     """Yield a finding for each target of the detours on the host of server `name`."""
-    subject = f"a NAT rule on the host of {server(name)} redirects"
+    subject = f"a NAT rule on the host of {server(name)}"
     by_target: dict[str, list[Detour]] = {}
     for detour in view.detours:
         if detour.member == name:
-            text = Description(f"{subject} its peers' connections to {_target(detour)}")
+            text = Description(f"{subject} redirects its peers' connections to {_target(detour)}")
             yield Finding.of("warning", "redirected", text, Advice(_CHECK_RULES, _USUAL_CAUSE), (name,), ())
         else:
-            by_target.setdefault(_target(detour), []).append(detour)
-    for target, detours in by_target.items():
+            by_target.setdefault(detour.foreign_source or detour.target, []).append(detour)
+    for detours in by_target.values():
         peers = tuple(detour.member for detour in detours)
-        text = Description(f"{subject} the connections for {servers(peers)} to {target}")
-        doubt = "" if detours[0].reached else f"; if the rule is intended, check {servers(peers)}"
+        text = Description(f"{subject} {_outbound(detours[0], servers(peers))}")
+        is_wrong = detours[0].reached not in (None, *peers)
+        doubt = "" if is_wrong else f"; if the rule is intended, check {servers(peers)}"
         names = peers if {*peers}.isdisjoint(voters_of(facts)) else (name, *peers)  # non-voters degrade nothing
         yield Finding.of("warning", "redirected", text, Advice(_CHECK_RULES + doubt), names, ())
 
 
+def _outbound(detour: Detour, peers: str) -> str:
+    if detour.foreign_source is None:
+        return f"redirects the connections for {peers} to {_target(detour)}"
+    source = f"{detour.foreign_source}, which that host does not have"
+    return f"gives the connections for {peers} the source address {source}, and they get no response"
+
+
 def _target(detour: Detour) -> str:
-    if detour.reached is not None:
+    if detour.reached not in (None, detour.member):
         return server(detour.reached)
     return detour.target if detour.is_answered else f"{detour.target}, where nothing responds"

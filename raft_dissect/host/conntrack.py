@@ -1,4 +1,4 @@
-"""Reads the TCP connections whose destination this host's NAT rules have changed. Needs root; sends nothing.
+"""Reads the TCP connections whose addresses this host's NAT rules have changed. Needs root; sends nothing.
 
 Source: linux/netfilter/nfnetlink_conntrack.h and net/netfilter/nf_internals.h.
 """
@@ -22,24 +22,25 @@ _SETTINGS = Path("/proc/sys/net/netfilter")
 _NETFILTER, _GET = 12, 0x101
 _HEADER = struct.Struct("B3x")
 """`struct nfgenmsg`: the family."""
-_ORIGINAL, _REPLY, _STATUS, _PROTOCOL_INFO, _TIMEOUT, _FILTER, _STATUS_MASK = 1, 2, 3, 4, 7, 25, 26
+_ORIGINAL, _REPLY, _STATUS, _PROTOCOL_INFO, _TIMEOUT, _FILTER = 1, 2, 3, 4, 7, 25
 _HOSTS, _PORTS, _PROTOCOL, _SOURCE_PORT, _DESTINATION_PORT = 1, 2, 1, 2, 3
 _HOST_KINDS: dict[int, tuple[int, int]] = {socket.AF_INET: (1, 2), socket.AF_INET6: (3, 4)}
 """The attributes of the source and the destination."""
 _TCP_INFO, _TCP_STATE, _ORIGINAL_FIELDS = 1, 1, 1
 _BY_PROTOCOL_AND_PORT = 1 << 3 | 1 << 5
-_SEEN_REPLY, _DESTINATION_NAT = 1 << 1, 1 << 5
+_SEEN_REPLY, _NAT = 1 << 1, 1 << 4 | 1 << 5
 _STATES = "syn_sent", "syn_recv", "established", "fin_wait", "close_wait", "last_ack", "time_wait", "close"
 """The TCP states, numbered from 1."""
-_MAX_ENTRIES = 2000
+_MAX_ENTRIES = 10_000
 """Before Linux 5.8, the kernel ignores the filter, and lists its whole table."""
 
 
 class Translation(NamedTuple):
-    """One connection that destination NAT has changed."""
+    """One connection that NAT has changed, from `source` to `new_source`, or from `dialled` to `target`."""
 
     source: str
     dialled: Endpoint
+    new_source: str
     target: Endpoint
     is_answered: bool
     idle_seconds: int
@@ -65,23 +66,18 @@ def _setting(name: str) -> int:
 def _listed(family: int, port: int, timeouts: Mapping[int, int]) -> Iterator[Translation]:
     with closing(NetlinkSocket(_NETFILTER)) as kernel:
         for entry in islice(kernel.dump(_GET, _request(family, port)), _MAX_ENTRIES):
-            state, status = _number(entry, _PROTOCOL_INFO, _TCP_INFO, _TCP_STATE), _number(entry, _STATUS)
-            if status & _DESTINATION_NAT and state in timeouts:
-                (source, dialled), (target, _) = _ends(entry, _ORIGINAL, family), _ends(entry, _REPLY, family)
+            status = _number(entry, _STATUS)
+            if status & _NAT and (state := _number(entry, _PROTOCOL_INFO, _TCP_INFO, _TCP_STATE)) in timeouts:
+                (source, dialled), (target, back) = _ends(entry, _ORIGINAL, family), _ends(entry, _REPLY, family)
                 idle_seconds = timeouts[state] - _number(entry, _TIMEOUT)
-                yield Translation(source.host, dialled, target, bool(status & _SEEN_REPLY), idle_seconds)
+                yield Translation(source.host, dialled, back.host, target, bool(status & _SEEN_REPLY), idle_seconds)
 
 
 def _request(family: int, port: int) -> bytes:
     ports = packed(_PROTOCOL, bytes([socket.IPPROTO_TCP])) + packed(_DESTINATION_PORT, struct.pack("!H", port))
-    status = struct.pack("!I", _DESTINATION_NAT)
-    return (
-        _HEADER.pack(family)
-        + packed(NESTED | _ORIGINAL, packed(NESTED | _PORTS, ports))
-        + packed(NESTED | _FILTER, packed(_ORIGINAL_FIELDS, struct.pack("=I", _BY_PROTOCOL_AND_PORT)))
-        + packed(_STATUS, status)
-        + packed(_STATUS_MASK, status)
-    )
+    fields = packed(_ORIGINAL_FIELDS, struct.pack("=I", _BY_PROTOCOL_AND_PORT))
+    original = packed(NESTED | _ORIGINAL, packed(NESTED | _PORTS, ports))
+    return _HEADER.pack(family) + original + packed(NESTED | _FILTER, fields)
 
 
 def _ends(entry: bytes, direction: int, family: int) -> list[Endpoint]:

@@ -29,7 +29,7 @@ def with_redirections(facts: HostFacts, server: LocalServer | None, translations
     if server is None or not translations:
         return facts
     with closing(RouteSocket()) as routes:
-        hosts = {host for found in translations for host in (found.source, found.target.host)}
+        hosts = {host for found in translations for host in (found.source, found.new_source, found.target.host)}
         local = {host for host in hosts if (route := routes.route(host)) and route.is_local}
     return facts._replace(redirections=redirections(facts, server, translations, local))
 
@@ -43,10 +43,16 @@ def redirections(
     recent = [found for found in translations if found.idle_seconds <= _RECENT_SECONDS]
     peers = [member for member in facts.members if member.address != facts.own.address]
     peer_hosts = {canonical(host) for peer in peers for host in ip_addresses(peer)} - local
-    outbound = [found for found in recent if found.source in local]
-    inbound = [found for found in recent if found.source in peer_hosts and not _reaches(found, server, local)]
+    diverted = [found for found in recent if found.target != found.dialled]
+    outbound = [found for found in recent if found.source in local and _is_unusual(found, local)]
+    inbound = [found for found in diverted if found.source in peer_hosts and not _reaches(found, server, local)]
     summaries = _summary(facts.own, inbound, local), *(_summary(peer, outbound, local) for peer in peers)
     return tuple(filter(None, summaries))
+
+
+def _is_unusual(translation: Translation, local: set[str]) -> bool:
+    """Whether a connection is more than masqueraded, so that it or its responses may go to another host."""
+    return translation.target != translation.dialled or translation.new_source not in local
 
 
 def _reaches(translation: Translation, server: LocalServer, local: set[str]) -> bool:
@@ -61,6 +67,13 @@ def _summary(member: Member, translations: Sequence[Translation], local: set[str
     dialling = (found for found in translations if found.dialled in addresses)
     settled = (found for found in dialling if found.is_answered or found.idle_seconds >= _OVERDUE_SECONDS)
     latest = min(settled, key=lambda found: (not found.is_answered, found.idle_seconds), default=None)
-    return latest and Redirection(
-        member.address, str(latest.target), latest.target.host in local, latest.is_answered, latest.idle_seconds
+    if latest is None:
+        return None
+    return Redirection(
+        address=member.address,
+        target=str(latest.target),
+        is_local=latest.target.host in local,
+        is_answered=latest.is_answered,
+        idle_seconds=latest.idle_seconds,
+        foreign_source=latest.new_source if latest.target == latest.dialled else None,
     )

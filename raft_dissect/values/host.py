@@ -183,6 +183,8 @@ class Redirection(NamedTuple):
     is_answered: bool
     idle_seconds: int
     """The age of the latest such connection's last packet."""
+    foreign_source: str | None = None
+    """The address that the responses go to, if the rules change only the source, and to one that this host lacks."""
 
 
 class KernelCounters(NamedTuple):

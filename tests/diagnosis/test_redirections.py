@@ -52,6 +52,21 @@ def test_an_unanswered_redirection_leaves_open_that_the_rule_is_intended(tmp_pat
     assert "if the rule is intended, check server node3" in line
 
 
+def test_a_source_address_that_the_host_lacks_explains_why_nothing_responds(tmp_path):
+    line = at_leader(tmp_path, Redirection(address(3), address(3), False, False, 5, "192.0.2.98"))
+    assert "gives the connections for server node3 the source address 192.0.2.98, which that host does not" in line
+    shared = tmp_path / "shared.pcapng"
+    run("anonymize", str(tmp_path / "0.pcapng"), str(shared))
+    assert b"192.0.2.98" not in shared.read_bytes()
+
+
+def test_a_wrong_source_address_is_named_once_and_blames_no_peer():
+    """An SNAT rule on 10.77.0.3, the former leader, sets the unused address 10.77.0.98."""
+    line = run("health", recorded("stale-source-nat")).out
+    assert line.count("10.77.0.98") == 1
+    assert "unreachable" not in line
+
+
 def test_peers_with_the_same_target_share_one_finding(tmp_path):
     looped = tuple(Redirection(address(peer), address(1), True, True, 0) for peer in (2, 3))
     line = run("health", write_inspected(tmp_path, host(1, redirections=looped), LEADING)).out

@@ -132,6 +132,8 @@ class Detour(NamedTuple):
     is_answered: bool
     reached: ServerName | None
     """The member whose address the target is."""
+    foreign_source: str | None
+    """The source address that the rule sets instead of a new target. The host does not have it."""
 
 
 DialOutcome = Literal["accepted", "refused"] | None

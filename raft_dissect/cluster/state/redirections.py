@@ -32,7 +32,7 @@ def detours(view: HostView, facts: ClusterFacts, evidence: Evidence) -> Iterator
         else:
             is_wrong = not _is_repaired(name, found, view, facts, evidence)
         if is_wrong:
-            yield Detour(name, found.target, found.is_answered, reached)
+            yield Detour(name, found.target, found.is_answered, reached, found.foreign_source)
 
 
 def _is_repaired(name: ServerName, found: Redirection, view: HostView, facts: ClusterFacts, evidence: Evidence) -> bool:
