@@ -89,7 +89,14 @@ _ALWAYS = {
         "routing-loop",
     ),
     "any": ("9112-", "24126-", "57540-", "ends-in-backoff", "tls13-cowsql", "virtual-address-slow-timers"),
-    "snaplen": ("s1-hostnames", "s3-cowsql", "all-disks-slow", "commits-what-is-lost", "join-never-promoted.wire"),
+    "snaplen": (
+        "s1-hostnames",
+        "s3-cowsql",
+        "all-disks-slow",
+        "commits-what-is-lost",
+        "join-never-promoted.wire",
+        "moved-beside-spare",
+    ),
     "drops": (
         "drops-long-packets",
         "s9-canon0.18.1+cowsql",
@@ -138,9 +145,6 @@ _EXCEPTIONS = {
         "the sockets of a removed IPv6 address send keep-alives, like those of a hung process": (
             "services/full-backlog.pcapng",
         ),
-    },
-    "snaplen": {
-        "with some TLS records hidden, a deposed leader seems to be hung": ("reported/moved-beside-spare.pcap",),
     },
     "any": {
         "only destination MAC addresses show that packets go to the wrong host": (
