@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import AbsenceKind, Cause, ClusterFacts, Rebinding, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
-    from raft_dissect.cluster.state.links import Outage
+    from raft_dissect.cluster.state.outages import Outage
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.observed.life_signs import SilentPeriod
 

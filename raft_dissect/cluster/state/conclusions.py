@@ -13,9 +13,10 @@ from raft_dissect.cluster.state.exclusion import without_exclusions
 from raft_dissect.cluster.state.host_doubts import with_host_doubts
 from raft_dissect.cluster.state.host_views import host_views, without_refuted_restarts
 from raft_dissect.cluster.state.leaderless import settled
-from raft_dissect.cluster.state.links import link_faults, outages, responses_are_stuck, without_listen_overflows
+from raft_dissect.cluster.state.links import link_faults
 from raft_dissect.cluster.state.newcomers import newcomers
 from raft_dissect.cluster.state.observable import capture_point, is_one_way, observable_attempts
+from raft_dissect.cluster.state.outages import outages, responses_are_stuck, without_listen_overflows
 from raft_dissect.cluster.state.rosters import with_inspected_roster, with_rosters
 from raft_dissect.cluster.state.strangers import without_strangers
 from raft_dissect.cluster.state.writes import with_client_writes

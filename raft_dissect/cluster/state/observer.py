@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, Election, Rebinding, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.causes import Episode
-    from raft_dissect.cluster.state.links import Outage
+    from raft_dissect.cluster.state.outages import Outage
     from raft_dissect.observed.life_signs import LifeSigns
     from raft_dissect.values import Place
 
