@@ -31,6 +31,8 @@ _BY_PROTOCOL_AND_PORT = 1 << 3 | 1 << 5
 _SEEN_REPLY, _NAT = 1 << 1, 1 << 4 | 1 << 5
 _STATES = "syn_sent", "syn_recv", "established", "fin_wait", "close_wait", "last_ack", "time_wait", "close"
 """The TCP states, numbered from 1."""
+_UNACKNOWLEDGED = "unacknowledged"
+"""The timeout of a connection that was already open when tracking began, until a response arrives."""
 _MAX_ENTRIES = 10_000
 """Before Linux 5.8, the kernel ignores the filter, and lists its whole table."""
 
@@ -54,7 +56,7 @@ def translations(ports: Iterable[int]) -> list[Translation]:
     """
     with suppress(OSError, ValueError, struct.error):
         if _setting("count"):  # without a table, the query would make the kernel load connection tracking
-            timeouts = {number: _setting(f"tcp_timeout_{state}") for number, state in enumerate(_STATES, 1)}
+            timeouts = {name: _setting(f"tcp_timeout_{name}") for name in (*_STATES, _UNACKNOWLEDGED)}
             return [found for query in product(_HOST_KINDS, ports) for found in _listed(*query, timeouts)]
     return []
 
@@ -63,14 +65,21 @@ def _setting(name: str) -> int:
     return int((_SETTINGS / f"nf_conntrack_{name}").read_text())
 
 
-def _listed(family: int, port: int, timeouts: Mapping[int, int]) -> Iterator[Translation]:
+def _listed(family: int, port: int, timeouts: Mapping[str, int]) -> Iterator[Translation]:
     with closing(NetlinkSocket(_NETFILTER)) as kernel:
         for entry in islice(kernel.dump(_GET, _request(family, port)), _MAX_ENTRIES):
             status = _number(entry, _STATUS)
-            if status & _NAT and (state := _number(entry, _PROTOCOL_INFO, _TCP_INFO, _TCP_STATE)) in timeouts:
+            is_answered = bool(status & _SEEN_REPLY)
+            if status & _NAT and (timer := _timer(entry, is_answered=is_answered)):
                 (source, dialled), (target, back) = _ends(entry, _ORIGINAL, family), _ends(entry, _REPLY, family)
-                idle_seconds = timeouts[state] - _number(entry, _TIMEOUT)
-                yield Translation(source.host, dialled, back.host, target, bool(status & _SEEN_REPLY), idle_seconds)
+                idle_seconds = timeouts[timer] - _number(entry, _TIMEOUT)
+                yield Translation(source.host, dialled, back.host, target, is_answered, idle_seconds)
+
+
+def _timer(entry: bytes, *, is_answered: bool) -> str | None:
+    """Return the name of the timeout that an entry's last packet has started; None unless it is one of TCP."""
+    state = dict(enumerate(_STATES, 1)).get(_number(entry, _PROTOCOL_INFO, _TCP_INFO, _TCP_STATE))
+    return _UNACKNOWLEDGED if state == "established" and not is_answered else state
 
 
 def _request(family: int, port: int) -> bytes:

@@ -73,6 +73,10 @@ def test_peers_with_the_same_target_share_one_finding(tmp_path):
     assert "redirects the connections for servers node2 and node3 to server node1:" in line
 
 
+def test_a_rule_that_diverts_only_some_connections_is_named_although_a_probe_succeeds(tmp_path):
+    assert "NAT rule" in at_leader(tmp_path, Redirection(address(3), ELSEWHERE, False, False, 5), probes={})
+
+
 def test_a_redirection_of_a_spare_does_not_degrade_the_cluster(tmp_path):
     roles = "voter", "voter", "voter", "spare"
     line = at_leader(tmp_path, Redirection(address(4), ELSEWHERE, False, False, 5), roles=roles)
@@ -91,7 +95,7 @@ def test_another_host_that_answers_for_the_local_server_is_a_fault(tmp_path):
     [
         pytest.param(Redirection(address(3), ELSEWHERE, False, True, 0), None, id="the peer is reached that way"),
         pytest.param(Redirection(address(1), "127.0.0.1:15006", True, True, 0), None, id="a local proxy answers"),
-        pytest.param(Redirection(address(3), ELSEWHERE, False, False, 9), {}, id="a probe has succeeded since"),
+        pytest.param(Redirection(address(3), ELSEWHERE, False, False, 12), {}, id="a probe has succeeded since"),
         pytest.param(Redirection(address(3), ELSEWHERE, False, False, 12), None, id="the server has connected since"),
     ],
 )

@@ -53,6 +53,23 @@ def test_the_kernel_lists_only_the_translated_connections_to_the_clusters_port(a
     ]
 
 
+@needs_clusters()
+def test_a_new_rule_that_diverts_an_open_connection_is_listed_as_recent():
+    """The host's first rule starts connection tracking, to which the next segment looks like a new connection."""
+    with Network() as network, ExitStack() as sockets:
+        network.add(1)
+        network.add(2)
+        listener, client = (sockets.enter_context(network.socket(host)) for host in (2, 1))
+        listener.bind((network.ip(2), 9000))
+        listener.listen()
+        client.connect((network.ip(2), 9000))
+        rule = f"-t nat -A OUTPUT -d {network.ip(2)} -j DNAT --to-destination {network.ip(99)}"
+        subprocess.check_call([*network.command(1), "iptables", *rule.split()])
+        client.send(b"x")
+        listed = subprocess.check_output([*network.command(1), sys.executable, "-c", _LIST], text=True)
+        assert listed.endswith(f" {network.ip(99)}:9000 False True\n")
+
+
 def to(source, dialled, target, is_answered, idle_seconds):
     return Translation(source, dialled, source, target, is_answered, idle_seconds)
 

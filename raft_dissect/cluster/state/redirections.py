@@ -36,8 +36,13 @@ def detours(view: HostView, facts: ClusterFacts, evidence: Evidence) -> Iterator
 
 
 def _is_repaired(name: ServerName, found: Redirection, view: HostView, facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether a connection on the same path has succeeded since the last one that went unanswered."""
+    """Whether the last unanswered connection precedes the check, and one on the same path has succeeded since.
+
+    If both happen during the check, the rule may apply to only some connections, as a load balancer's does.
+    """
     since_ns = view.place.time_ns - found.idle_seconds * SECOND_NS
+    if since_ns > view.first.time_ns:
+        return False
     clients = [view.server] if name != view.server else [peer for peer, _ in facts.listed if peer != name]
     is_accepted = any(evidence.at_port(name, "accepted", client).first_from(since_ns) for client in clients)
     return is_accepted or (name != view.server and view.responds(name))
