@@ -12,6 +12,7 @@ from raft_dissect.anonymous.pseudonyms import Pseudonyms, Seen
 from raft_dissect.anonymous.streams import Streams
 from raft_dissect.streams.fragments import Fragments
 from raft_dissect.streams.segments import Fragment, Segment, decode_segment, host_text
+from raft_dissect.util.addresses import MAC_BYTES
 from raft_dissect.values import CaptureProblem, Endpoint, Member, Packet, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
 from raft_dissect.values.host import HostFacts, Probe, Redirection, ServerProcess
@@ -133,6 +134,9 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
             denied_ns=old.denied_ns,
         )
 
+    def mac(old: int) -> int:
+        return int.from_bytes(names.mac((old % 256**MAC_BYTES).to_bytes(MAC_BYTES, "big")), "big")
+
     def redirection(old: Redirection) -> Redirection:
         source = old.foreign_source and pseudonym(old.foreign_source)
         return old._replace(address=pseudonym(old.address), target=pseudonym(old.target), foreign_source=source)
@@ -208,6 +212,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         lacks_info=facts.lacks_info,
         oom_kills=facts.oom_kills,
         redirections=tuple(map(redirection, facts.redirections)),
+        macs=tuple(map(mac, facts.macs)),
     )
 
 

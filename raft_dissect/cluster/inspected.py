@@ -46,6 +46,12 @@ class Inspected(NamedTuple):
         addresses = {address for found in self.inspections for address in found.facts.diverted}
         return {canonical(host) for member in self.members if member.address in addresses for host in member.hosts}
 
+    def has_all(self, host: str, macs: Iterable[str]) -> bool:
+        """Whether the inspected host that has a server's IP address also has each of some MAC addresses."""
+        numbers = {int(mac.replace(":", ""), 16) for mac in macs}
+        hosts = (found.facts for found in self.inspections if found.facts.macs)
+        return any(at.own and host in map(canonical, at.own.hosts) and numbers <= {*at.macs} for at in hosts)
+
 
 def current(
     inspections: Iterable[Inspection], observations: Observations, reach: Reachability, end_ns: int

@@ -11,7 +11,7 @@ from raft_dissect.capture.interfaces.netlink import LOOPBACK_INDEX
 from raft_dissect.host.cards import cards, has_carrier
 from raft_dissect.host.counters import conntrack_percent, kernel_counters
 from raft_dissect.host.probes import ip_addresses
-from raft_dissect.util.addresses import canonical
+from raft_dissect.util.addresses import MAC_BYTES, canonical
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -37,7 +37,7 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
     own_links = [link for link in links if link.ifindex in own_devices]
     facts = _with_neighbours(facts, neighbours, [link.mac for link in own_links])
     on_link = {canonical(entry.host) for entry in neighbours if any(entry.mac)}  # these need no gateway
-    unrouted, diverted, gateways = {}, [], []
+    unrouted, diverted, gateways, used = {}, [], [], {*own_devices}
     for member in facts.members:
         hosts = [canonical(host) for host in ip_addresses(member) if "%" not in host]
         found = [route for host in hosts for source in (None, *own_hosts) if (route := routes.route(host, source))]
@@ -48,7 +48,9 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
         if found and not (is_routed or is_direct):
             diverted.append(member.address)
         gateways += [route.gateway for route in found if route.gateway]
+        used |= {route.ifindex for route in found}
     return facts._replace(
+        macs=_macs([link for link in links if link.ifindex in used]),
         is_loopback_down=is_dead(LOOPBACK_INDEX),
         unrouted=tuple(unrouted),
         lacks_carrier=bool(unrouted) and all(unrouted.values()),
@@ -57,6 +59,10 @@ def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str])
         counters=kernel_counters(_with_card(own_links[0], links)) if own_links else None,
         conntrack_percent=conntrack_percent(),
     )
+
+
+def _macs(links: Sequence[Link]) -> tuple[int, ...]:
+    return tuple(sorted({int.from_bytes(link.mac, "big") for link in links if len(link.mac) == MAC_BYTES} - {0}))
 
 
 def _with_card(device: Link, links: Sequence[Link]) -> Link:

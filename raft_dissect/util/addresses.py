@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import lru_cache
 
+MAC_BYTES = 6
 _DEFAULT_PORT = "8080"
 """C-Raft's default for an address without a port."""
 

@@ -343,6 +343,8 @@ class HostFacts(NamedTuple):
     oom_kills: OomKills | None = None
     """For a running server, they ended its predecessors."""
     redirections: tuple[Redirection, ...] = ()
+    macs: tuple[int, ...] = ()
+    """The MAC addresses of the devices that have the address of `own`, or a route to a member; as 48-bit numbers."""
 
     @property
     def has_default_timers(self) -> bool:

@@ -7,15 +7,18 @@ import struct
 import pytest
 
 from raft_dissect import api
+from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.results.condition import conditions
 from raft_dissect.streams import Engine
-from raft_dissect.values import Packet
+from raft_dissect.values import Member, Packet, Place, ProcessEvent
+from raft_dissect.values.host import HostFacts
 from tests.drills.stored import diagnosed
 from tests.drills.truth import Truth
 from tests.drills.views import extract
 from tests.support.build.notices import packed
 from tests.support.build.packets import ethernet, ipv6
 from tests.support.drive.command import run
+from tests.support.drive.parts import packets_of
 from tests.support.paths import TEST_DATA
 
 REQUEST, REPLY = 1, 2
@@ -48,6 +51,21 @@ def test_replies_from_two_interfaces_do_not_hide_that_a_server_is_down(tmp_path,
     claims = [(operation, mac) for mac in (FIRST, SECOND, FIRST, SECOND)]
     found = findings(with_arp("0067", "at1.wire.whole", "10.77.0.3", claims, tmp_path))
     assert found.keys() & {"server_down", "address_conflict"} == {kind}
+
+
+@pytest.mark.parametrize("is_anonymized", [False, True])
+@pytest.mark.parametrize(("own", "is_conflict"), [([FIRST], True), ([FIRST, SECOND], False)])
+def test_a_second_interface_of_the_inspected_host_is_no_other_host(tmp_path, own, is_conflict, is_anonymized):
+    """A bridge whose subnet overlaps the cluster's sends ARP requests from the member's address too."""
+    claims = [(REQUEST, mac) for mac in (FIRST, SECOND, FIRST, SECOND)]
+    packets = packets_of(str(with_arp("0067", "at1.wire.whole", "10.77.0.3", claims, tmp_path)))
+    members = tuple(Member(f"10.77.0.{number}:9000", "voter") for number in (1, 2, 3))
+    facts = HostFacts(members, own=members[2], macs=tuple(int.from_bytes(mac, "big") for mac in own))
+    inspection = ProcessEvent("inspected", Place(packets[-1].time_ns, 0), (), facts=facts)
+    capture, shared = tmp_path / "inspected.pcapng", tmp_path / "shared.pcapng"
+    capture.write_bytes(b"".join(pcapng_file([*packets, inspection], 1)))
+    run("anonymize", str(capture), str(shared))
+    assert ("address_conflict" in findings(shared if is_anonymized else capture)) == is_conflict
 
 
 def test_changing_mac_addresses_are_harmless_while_connections_work(tmp_path):

@@ -95,6 +95,17 @@ def test_a_route_into_a_bridge_a_static_neighbour_and_a_shared_mac_address_are_n
         assert run(*inspect) == "[2] [3] [2]"
 
 
+def test_only_the_devices_that_carry_the_members_traffic_contribute_their_mac_addresses():
+    with Network() as network:
+        network.add(1)
+        for name, mac in (("used", "02:00:00:00:00:77"), ("unused", "02:00:00:00:00:88")):
+            subprocess.check_call([*network.command(1), *f"ip link add {name} address {mac} up type bridge".split()])
+        subprocess.check_call([*network.command(1), "ip", "route", "add", network.ip(2), "dev", "used"])
+        script = f"{_FACTS}print(*(mac.to_bytes(6, 'big').hex(':') for mac in facts.macs))"
+        command = *network.command(1), sys.executable, "-c", script, *(f"{network.ip(n)}:9000" for n in (1, 2))
+        assert subprocess.check_output(command, text=True).split() == [network.mac(1), "02:00:00:00:00:77"]
+
+
 def test_the_neighbours_of_an_interface_without_arp_share_no_mac_address():
     with Network() as network:
         network.add(1)

@@ -18,9 +18,10 @@ from raft_dissect.cluster.state.moves import moves
 from raft_dissect.util.addresses import is_link_local, is_literal, split, subnet
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Sequence
+    from collections.abc import Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
+    from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.hardware import Claim
     from raft_dissect.values import Place
@@ -30,23 +31,27 @@ _MIN_CHANGES = 2
 _LOST = ("unanswered", "unacknowledged", "unresolved", "unreachable")
 
 
-def rebindings(facts: ClusterFacts, evidence: Evidence, diverted: Container[str]) -> tuple[Rebinding, ...]:
-    """Return the periods in which a server's address was or may have been taken by another host, or abandoned.
-
-    An inspected host does not send directly to the `diverted` hosts, so its frames do not show who holds them.
-    """
+def rebindings(facts: ClusterFacts, evidence: Evidence, inspected: Inspected | None) -> tuple[Rebinding, ...]:
+    """Return the periods in which a server's address was or may have been taken by another host, or abandoned."""
     found = []
     ends = (name for failure in facts.unreached for name in (failure.receiver, failure.sender))
     for name in dict.fromkeys((*(server.name for server in facts.servers), *ends)):
         for host in sorted(filter(is_literal, evidence.hosts(name))):
             address = _Address(name, host, facts, evidence)
-            found += [None if host in diverted else address.taken(), address.abandoned() or address.replaced()]
+            is_explained = inspected is not None and _explains_macs(inspected, host, evidence)
+            found += [None if is_explained else address.taken(), address.abandoned() or address.replaced()]
     for server, lost, is_proven in sorted(moves(facts, evidence), key=lambda move: not move.is_proven):
         host = split(lost.address)[0]
         if is_proven or not any(other and other.host == host and not other.is_over for other in found):
             address = _Address(lost.receiver, host, facts, evidence)
             found.append(address.moved(server, lost) if is_proven else address.doubted(lost))
     return tuple(filter(None, found))
+
+
+def _explains_macs(inspected: Inspected, host: str, evidence: Evidence) -> bool:
+    """Whether an address's MAC addresses are an inspected host's own, or those of the next hop that it uses."""
+    claims = *evidence.claims(host), *evidence.source_claims(host)
+    return host in inspected.diverted_hosts or inspected.has_all(host, (claim.mac for claim in claims))
 
 
 class _Address:

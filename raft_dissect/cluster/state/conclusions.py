@@ -46,8 +46,7 @@ def concluded(
         facts = without_strangers(facts, evidence, inspected)
     if facts.unresolved:
         facts = with_sought_members(facts, evidence)
-    diverted = () if inspected is None else inspected.diverted_hosts
-    facts = with_rosters(facts._replace(rebindings=rebindings(facts, evidence, diverted)), evidence)
+    facts = with_rosters(facts._replace(rebindings=rebindings(facts, evidence, inspected)), evidence)
     if inspected is not None:
         facts = with_inspected_roster(facts, evidence.directory, inspected)
         facts = facts._replace(hosts=host_views(facts, evidence, inspected), confirmed=True)
