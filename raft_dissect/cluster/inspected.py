@@ -46,6 +46,13 @@ class Inspected(NamedTuple):
         addresses = {address for found in self.inspections for address in found.facts.diverted}
         return {canonical(host) for member in self.members if member.address in addresses for host in member.hosts}
 
+    def twins_of(self, host: str) -> set[str]:
+        """Return the host of the only other member with the same MAC address in a neighbour table; empty if none."""
+        pairs = (found.facts.sharing_mac for found in self.inspections if len(found.facts.sharing_mac) == 2)
+        hosts_at = {member.address: canonical(member.hosts[0]) for member in self.members}
+        shared = ({hosts_at[address] for address in pair if address in hosts_at} for pair in pairs)
+        return next((hosts - {host} for hosts in shared if host in hosts), set())
+
     def has_all(self, host: str, macs: Iterable[str]) -> bool:
         """Whether the inspected host that has a server's IP address also has each of some MAC addresses."""
         numbers = {int(mac.replace(":", ""), 16) for mac in macs}

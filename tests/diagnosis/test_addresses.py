@@ -68,6 +68,13 @@ def test_a_second_interface_of_the_inspected_host_is_no_other_host(tmp_path, own
     assert ("address_conflict" in findings(shared if is_anonymized else capture)) == is_conflict
 
 
+def test_the_neighbour_table_shows_who_took_an_address_if_all_packets_of_that_host_are_traced():
+    """The virtual address 10.77.0.1 has failed over to the host of 10.77.0.2. Its member is running (drill 58905)."""
+    found = findings(TEST_DATA / "services" / "address-on-traced-peer.pcapng.xz")
+    assert "server_down" not in found
+    assert "is on the host of server 10.77.0.2" in found["address_conflict"]["text"]
+
+
 def test_changing_mac_addresses_are_harmless_while_connections_work(tmp_path):
     claims = [(REQUEST, mac) for mac in (FIRST, SECOND, FIRST)]
     assert findings(with_arp("3001", "at1.wire.late", "10.77.0.3", claims, tmp_path)) == {}

@@ -18,7 +18,7 @@ from raft_dissect.cluster.state.moves import moves
 from raft_dissect.util.addresses import is_link_local, is_literal, split, subnet
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
     from raft_dissect.cluster.inspected import Inspected
@@ -39,7 +39,8 @@ def rebindings(facts: ClusterFacts, evidence: Evidence, inspected: Inspected | N
         for host in sorted(filter(is_literal, evidence.hosts(name))):
             address = _Address(name, host, facts, evidence)
             is_explained = inspected is not None and _explains_macs(inspected, host, evidence)
-            found += [None if is_explained else address.taken(), address.abandoned() or address.replaced()]
+            twins = () if inspected is None else inspected.twins_of(host)
+            found += [None if is_explained else address.taken(twins), address.abandoned() or address.replaced()]
     for server, lost, is_proven in sorted(moves(facts, evidence), key=lambda move: not move.is_proven):
         host = split(lost.address)[0]
         if is_proven or not any(other and other.host == host and not other.is_over for other in found):
@@ -67,11 +68,14 @@ class _Address:
             if failure.kind in _LOST and not failure.ended and (failure.sender == name or self._is_tried(failure))
         ]
 
-    def taken(self) -> Rebinding | None:
-        """Return the period in which the MAC addresses suggest that another host has the address."""
+    def taken(self, twins: Iterable[str]) -> Rebinding | None:
+        """Return the period in which the MAC addresses suggest that another host has the address.
+
+        A neighbour table gives the `twins` the same MAC address. A traced connection shows none.
+        """
         if not self._claims or self._has_two_interfaces():
             return None
-        foreign = self._two_macs(), self._peer_mac()
+        foreign = self._two_macs(), self._peer_mac(twins)
         candidates = [self._new_mac(), *(foreign if any(foreign) and not self._is_routed() else ())]
         return max(filter(None, candidates), key=lambda found: found.is_proven, default=None)
 
@@ -219,7 +223,7 @@ class _Address:
             macs=(sending.mac, receiving.mac),
         )
 
-    def _peer_mac(self) -> Rebinding | None:
+    def _peer_mac(self, twins: Iterable[str]) -> Rebinding | None:
         """The host that refuses the connections is another member's, and the server does not send from there."""
         evidence, mac = self._evidence, self._claims[-1].mac
         refusals = [
@@ -230,7 +234,7 @@ class _Address:
         server = self._facts.server(self._name)
         if not refusals or (server is not None and server.last_seen is not None and server.host == self._host):
             return None
-        macs = self._macs_of_members()
+        macs = dict.fromkeys(twins, mac) | self._macs_of_members()
         holders = [host for host, known in macs.items() if known == mac]
         # A gateway, ipvlan or proxy ARP gives all peers one MAC address. Then only the observer has another.
         is_local = any(
