@@ -127,7 +127,7 @@ def unusual_paths(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
             f"the gateway of {server(view.server)}, {view.facts.silent_gateway}, answers no ARP or NDP request",
             "check `ip route`, and that router",
         )
-    if failing and view.attempts.other_source not in (None, *(detour.foreign_source for detour in view.detours)):
+    if failing and view.attempts.other_source not in (None, *(fault.foreign_source for fault in view.nat_faults)):
         yield Step(
             f"{server(view.server)} connects from {view.attempts.other_source}, not from its own address",
             "check that the peers can reach and admit that address, and its routes and source NAT rules",

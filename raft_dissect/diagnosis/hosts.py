@@ -376,7 +376,7 @@ def _connections(facts: ClusterFacts, view: HostView, name: ServerName, own: Mem
         yield _listener(facts, view, name, own, process)
     elif process.is_paused or view.own_probe == "stalled" or view.is_outsider or lacks_address(facts, view):
         return
-    elif any(detour.member == name for detour in view.detours):
+    elif any(fault.member == name for fault in view.nat_faults):
         return  # the NAT rule has its own finding
     elif any(fault.receiver == name and not fault.ended and fault.may_be_mtu for fault in facts.link_faults):
         return  # the link's own finding names the MTU

@@ -124,8 +124,8 @@ class PeerGap(NamedTuple):
     """Whether random loss is no explanation: it has lasted too long, and no retransmission on the path succeeded."""
 
 
-class Detour(NamedTuple):
-    """A NAT rule on an inspected host that keeps connections from a member, which may be the local server."""
+class NatFault(NamedTuple):
+    """A NAT rule on an inspected host that breaks the connections to a member, which may be the local server."""
 
     member: ServerName
     target: str
@@ -207,12 +207,12 @@ class HostView(NamedTuple):
     is_looped: bool = False
     """Whether the local server receives its own Raft messages, because a peer's address leads back to it."""
     gaps: tuple[PeerGap, ...] = ()
-    detours: tuple[Detour, ...] = ()
+    nat_faults: tuple[NatFault, ...] = ()
 
     @property
     def redirected(self) -> tuple[ServerName, ...]:
-        """The peers from which this host's NAT rules keep its connections."""
-        return tuple(detour.member for detour in self.detours if detour.member != self.server)
+        """The peers to which this host's NAT rules break its connections."""
+        return tuple(fault.member for fault in self.nat_faults if fault.member != self.server)
 
     @property
     def misled(self) -> tuple[ServerName, ...]:

@@ -11,7 +11,7 @@ from raft_dissect.cluster.state.host_connections import with_connections
 from raft_dissect.cluster.state.host_filtering import probe_target
 from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.interception import with_interception
-from raft_dissect.cluster.state.redirections import detours
+from raft_dissect.cluster.state.redirections import nat_faults
 from raft_dissect.cluster.state.rosters import listed_servers
 from raft_dissect.cluster.thresholds import LOSSY_STALL_NS, QUEUED_SECONDS, RECENT_NS, STABLE_NS
 from raft_dissect.util.addresses import split
@@ -143,7 +143,7 @@ def _attributed(view: HostView, facts: ClusterFacts, evidence: Evidence, observa
     # In merged captures, the list has the lookups of only one host.
     listed = [entry for entry in facts.listed if entry.member in view.facts.members]
     view = view._replace(same_address=_same_address(listed), misresolved=_misresolved(facts, view, listed))
-    view = view._replace(detours=tuple(detours(view, facts, evidence)))
+    view = view._replace(nat_faults=tuple(nat_faults(view, facts, evidence)))
     rebound = {name for found in facts.rebindings if found.is_proven and not found.is_over for name in found.servers}
     losses = (loss for _, _, route in observations.all_routes() for loss in route.losses)
     is_lossy = any(view.place.time_ns - loss.place.time_ns <= RECENT_NS for loss in losses)

@@ -173,7 +173,8 @@ class Observers:
         # A response to the server's last message was sent before the episode, and requests nothing.
         unanswered = episode.begun.time_ns + thresholds.TOGETHER_NS, period[1]
         asking = {sender for sender in observers if evidence.raft_from(sender, name).within(*unanswered)}
-        if misaddressed and misaddressed >= (asking | {outage.sender for outage in failing} or observers or senders):
+        asking |= {outage.sender for outage in failing}
+        if misaddressed and misaddressed >= (asking or observers or senders):
             # An unproven doubt gets no finding, so the lost contact must stay.
             doubted = episode._replace(attempts=episode.attempts - {"observer answered"})
             return doubted.observing("observer rebound") if any(found.is_proven for found in rebound) else doubted

@@ -1,10 +1,10 @@
-"""Which of an inspected host's NAT rules keep connections from their member. Others may be how a member is reached."""
+"""Which of an inspected host's NAT rules break connections between members. A rule that works is no fault."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.facts.hosts import Detour
+from raft_dissect.cluster.facts.hosts import NatFault
 from raft_dissect.util.addresses import canonical, split
 from raft_dissect.util.units import SECOND_NS
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from raft_dissect.values.host import Redirection
 
 
-def detours(view: HostView, facts: ClusterFacts, evidence: Evidence) -> Iterator[Detour]:
+def nat_faults(view: HostView, facts: ClusterFacts, evidence: Evidence) -> Iterator[NatFault]:
     """Yield the redirections that end nowhere, at the wrong member, or on another host than the local server's."""
     if view.server is None or not view.facts.redirections:
         return
@@ -32,7 +32,7 @@ def detours(view: HostView, facts: ClusterFacts, evidence: Evidence) -> Iterator
         else:
             is_wrong = not _is_repaired(name, found, view, facts, evidence)
         if is_wrong:
-            yield Detour(name, found.target, found.is_answered, reached, found.foreign_source)
+            yield NatFault(name, found.target, found.is_answered, reached, found.foreign_source)
 
 
 def _is_repaired(name: ServerName, found: Redirection, view: HostView, facts: ClusterFacts, evidence: Evidence) -> bool:
