@@ -88,6 +88,8 @@ def finished(link: EncryptedLink, links: Sequence[EncryptedLink], end_ns: int) -
 
 def _past_surpluses(link: EncryptedLink, other: EncryptedLink, end_ns: int) -> Iterator[BulkTransfer]:
     """Yield the periods, latest first, in which a follower got much more data than another that was up to date."""
+    if _STEP * link.throughput.peak() < _MIN_SURPLUS_BYTES:
+        return  # an idle link has no surplus, and walking its history would dominate a poll
     until_ns = end_ns - end_ns % (_STEP * SECOND_NS)  # the intervals must not shift from one poll to the next
     pairs = zip(link.throughput.back_from(until_ns, _STEP), other.throughput.back_from(until_ns, _STEP), strict=True)
     ended = None

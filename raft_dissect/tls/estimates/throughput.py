@@ -45,6 +45,10 @@ class Throughput:
             self._firsts.append(place)
             self._bytes.append(size)
 
+    def peak(self) -> int:
+        """Return the bytes of the busiest second."""
+        return max(self._bytes, default=0)
+
     def back_from(self, end_ns: int, step: int) -> Iterator[Usage]:
         """Yield the usage in each interval of `step` whole seconds before `end_ns`, going back in time indefinitely."""
         whole_ns = since_ns = end_ns - end_ns % SECOND_NS
