@@ -288,7 +288,7 @@ def _uncounted(facts: ClusterFacts, members: Quorum) -> Step | None:
 
 
 def _of_follower(facts: ClusterFacts, view: HostView) -> Step | None:
-    return _other_id(view) or _own_cluster(view) or _outdated_role(view) or misdirected(facts, view)
+    return _other_id(view) or _outdated_role(view) or misdirected(facts, view)
 
 
 def misdirected(facts: ClusterFacts, view: HostView) -> Step | None:
@@ -328,16 +328,6 @@ def _outdated_role(view: HostView) -> Step | None:
     if not view.is_spare:
         return None
     return Step("its member list has it as a spare, so the roles are changing or outdated", "capture for longer")
-
-
-def _own_cluster(view: HostView) -> Step | None:
-    """Return the doubt about a follower that could elect itself. Its directory was probably empty at its start."""
-    if not view.is_sole_voter or view.facts.configuration_index is None:
-        return None
-    return Step(
-        "its own log makes it the only voter, so it can become a second leader",
-        "check whether its data directory was replaced or is not mounted, and read `raft-dissect explain membership`",
-    )
 
 
 def _recent_election(facts: ClusterFacts) -> Step | None:

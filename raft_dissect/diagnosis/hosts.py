@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.hosts import has_leader, is_blocked, is_hung, is_uncontacted, lacks_address, voters_of
+from raft_dissect.cluster.state.rosters import led_since
 from raft_dissect.diagnosis import memory
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.probes import certificate_faults, peer_faults
@@ -56,7 +57,7 @@ def _finding(kind: str, name: ServerName, text: Description, advice: Advice, sev
 def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Member) -> Iterator[Finding]:
     """Yield the faults of the local server, causes before their consequences."""
     host, is_led = view.facts, has_leader(facts, view)
-    yield from _lost_log(view, name)
+    yield from _lost_log(facts, view, name)
     if view.log_fault in ("deleted", "moved"):
         return  # its member files are gone too
     is_readdressed = host.configured_address is not None and not is_led
@@ -184,8 +185,8 @@ def _no_route(facts: ClusterFacts, view: HostView, name: ServerName) -> Finding:
     return Finding.of("warning", "no_route", text, Advice(action), names, (), ended)
 
 
-def _lost_log(view: HostView, name: ServerName) -> Iterator[Finding]:
-    """Report a log that is gone, or a truncated one that no other voter can complete."""
+def _lost_log(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[Finding]:
+    """Report a log that is gone or replaced, or a truncated one that no other voter can complete."""
     if view.log_fault == "deleted":
         text = Description("writes to a Raft log that was deleted", "it loses those entries when it stops")
         advice = Advice("back up the database before any restart, and read `raft-dissect explain membership`")
@@ -204,9 +205,27 @@ def _lost_log(view: HostView, name: ServerName) -> Iterator[Finding]:
             "it may have lost committed data, and forgotten other members",
         )
         advice = _RUN_DISK._replace(action=f"compare its member list with those of other hosts, and {_RUN_DISK.action}")
+    elif _has_own_cluster(facts, view, name):
+        text = Description(
+            "is the only voter according to its own log, although another server leads it",
+            "it can become a second leader",
+        )
+        advice = Advice(
+            "check whether its data directory was replaced or is not mounted, "
+            "and read `raft-dissect explain membership`"
+        )
     else:
         return
     yield _finding("log_lost", name, text, advice, "problem")
+
+
+def _has_own_cluster(facts: ClusterFacts, view: HostView, name: ServerName) -> bool:
+    """Whether a follower can elect itself. The first member bootstraps a new cluster if its directory is empty.
+
+    A log that was read before the leadership began may simply predate a promotion.
+    """
+    since = led_since(facts, name) if view.is_sole_voter and view.facts.configuration_index is not None else None
+    return since is not None and since <= view.place
 
 
 def _storage(view: HostView, name: ServerName) -> Iterator[Finding]:

@@ -146,7 +146,7 @@ KINDS: dict[str, Kind] = {
     "no_route": _direct("the host has no route or no carrier", "network", effects=_UNREACHABLE_EFFECTS),
     "name_unresolved": _direct("a member's DNS name does not resolve", "addresses")._replace(grouped_by=("action",)),
     "storage_unwritable": _direct("the data directory is full, read-only or immutable", "full-disk"),
-    "log_lost": _direct("the running server's log was deleted, moved or damaged", "membership"),
+    "log_lost": _direct("the running server's log was deleted, moved, replaced or damaged", "membership"),
     "no_voters": _direct("the stored configuration has no voter", "quorum"),
     "not_a_member": _direct(
         "the local server was removed, or has not joined", "membership", effects=_ABSENCE_EFFECTS, subject="outsider"

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.facts import ListMismatch, Roster, ServerFact
 from raft_dissect.cluster.facts.hosts import ListedServer
 from raft_dissect.cluster.servers.directory import hosts_of
+from raft_dissect.cluster.state.health import follows
 from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.quorum import has_unmatched_names
 from raft_dissect.util.addresses import is_literal, split
@@ -54,7 +55,7 @@ def with_inspected_roster(facts: ClusterFacts, directory: Directory, inspected: 
         return facts
     listed, rosters = listed_servers(inspected.members, directory), facts.rosters
     sent = tuple(roster for roster in rosters if roster.place is not None)
-    if _has_more_followers(facts, listed, inspected):
+    if _are_outdated(facts, listed, inspected):
         rosters = sent
     elif all(member.role for member in inspected.members):
         latest = [_roster(listed, max(found.place for found in inspected.inspections))] if sent else []
@@ -68,10 +69,24 @@ def with_inspected_roster(facts: ClusterFacts, directory: Directory, inspected: 
     return facts._replace(servers=(*facts.servers, *silent), rosters=rosters, listed=listed, list_mismatch=mismatch)
 
 
-def _has_more_followers(facts: ClusterFacts, listed: Sequence[ListedServer], inspected: Inspected) -> bool:
-    """Whether an inspected server has more followers than its files list other members. Those roles are outdated."""
+def _are_outdated(facts: ClusterFacts, listed: Sequence[ListedServer], inspected: Inspected) -> bool:
+    """Whether the traffic refutes a server's stored roles: it has more followers, or is the only voter and is led."""
     own = {found.facts.own.address for found in inspected.inspections if found.facts.own}
-    return any(count_followers(facts, name) >= len(listed) for name, member in listed if member.address in own)
+    voters = [name for name, member in listed if member.role == "voter"]
+    return any(
+        count_followers(facts, name) >= len(listed) or (voters == [name] and led_since(facts, name) is not None)
+        for name, member in listed
+        if member.address in own
+    )
+
+
+def led_since(facts: ClusterFacts, name: ServerName) -> Place | None:
+    """Return the start of the current leadership, if its leader treats the given server as a follower."""
+    leadership = facts.current_leader
+    if leadership is None or leadership.leader == name:
+        return None
+    is_addressed = any((pair.leader, pair.follower) == (leadership.leader, name) for pair in facts.replication)
+    return leadership.first if is_addressed or follows(facts, name, leadership) else None
 
 
 def count_followers(facts: ClusterFacts, leader: ServerName | None) -> int:
