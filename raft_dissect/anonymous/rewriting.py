@@ -213,6 +213,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         oom_kills=facts.oom_kills,
         redirections=tuple(map(redirection, facts.redirections)),
         macs=tuple(map(mac, facts.macs)),
+        has_new_log=facts.has_new_log,
     )
 
 

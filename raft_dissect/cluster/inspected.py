@@ -87,7 +87,7 @@ def assign(inspected: Inspected | None, analyses: Sequence[Analysis | EncryptedA
         analysis.inspected = None
     if inspected is None:
         return True
-    members = inspected.members or [each.facts.own for each in inspected.inspections if each.facts.own]
+    members = {*inspected.members, *(each.facts.own for each in inspected.inspections if each.facts.own)}
     matches = [sum(each.directory.find(member) is not None for member in members) for each in analyses]
     if any(matches):
         analyses[matches.index(max(matches))].inspected = inspected

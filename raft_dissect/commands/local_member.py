@@ -51,6 +51,7 @@ def find_member(options: argparse.Namespace, deadline: float) -> LocalMember | N
     from raft_dissect.capture.detection.servers import find_servers
     from raft_dissect.capture.processes.finding import KNOWN, name_of
 
+    _require_identity(options.data_dir, f"the server of {options.data_dir}")
     for attempt in count(1):
         scan = find_servers()
         running = [server for server in scan.servers if _is_wanted(server, options)]
@@ -80,18 +81,25 @@ def find_member(options: argparse.Namespace, deadline: float) -> LocalMember | N
 def _without_member(options: argparse.Namespace, servers: Sequence[LocalServer]) -> LocalMember:
     """Like `detect`, but first exit if a server only looks standalone, or a product has lost its data."""
     from raft_dissect.capture.detection.selection import title
-    from raft_dissect.host.log_files import has_forgotten_cluster
     from raft_dissect.host.stopped import empty_directories
 
-    for server in filter(has_forgotten_cluster, servers):
-        usage(
-            f"{title(server)} has no members in its local.db, although its Raft log belongs to a cluster; "
-            "if that file was lost, read `raft-dissect explain membership`"
-        )
+    for server in (server for server in servers if server.is_standalone):
+        _require_identity(f"/proc/{server.pid}/root{server.directory}", title(server))
     with suppress(OSError):  # `detect` then suggests sudo
         for folder in () if servers else empty_directories():
             usage(f"no Raft server is running, and {_EMPTY.format(folder)}")
     return LocalMember(detect(options))
+
+
+def _require_identity(folder: str | None, name: str) -> None:
+    """Exit if a member of LXD or Incus has forgotten its id. It then uses id 1, which is the first member's."""
+    from raft_dissect.host.log_files import has_forgotten_cluster
+
+    if folder and has_forgotten_cluster(folder):
+        usage(
+            f"{name} has no members in its local.db, although its Raft log belongs to a cluster; "
+            "if that file was lost, read `raft-dissect explain membership`"
+        )
 
 
 def _is_wanted(server: LocalServer, options: argparse.Namespace) -> bool:

@@ -17,6 +17,7 @@ from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.histories import recent_stall, unproven_paths
 from raft_dissect.diagnosis.hosts import CHECK_PAUSE
 from raft_dissect.diagnosis.kinds import KINDS
+from raft_dissect.diagnosis.lost_logs import possible_former_members
 from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import seconds_between, server, servers
 from raft_dissect.observed.client_activity import LONG_NS
@@ -236,7 +237,7 @@ def _possible_member(facts: ClusterFacts, members: Quorum) -> Step | None:
 
 def _of_leader(facts: ClusterFacts, view: HostView, members: Quorum) -> Step | None:
     paths = _poor_paths(facts, view, members) or unproven_paths(facts, view)
-    return _more_followers(facts, view) or paths or _alone(facts, view)
+    return _more_followers(facts, view) or paths or _alone(facts, view) or possible_former_members(view)
 
 
 def _alone(facts: ClusterFacts, view: HostView) -> Step | None:

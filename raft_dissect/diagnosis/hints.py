@@ -12,8 +12,8 @@ from raft_dissect.diagnosis.drops import kernel_faults, kernel_filters
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.histories import past_trouble
 from raft_dissect.diagnosis.probes import leave_loopback
-from raft_dissect.diagnosis.words import listed, server, servers
-from raft_dissect.util.addresses import is_loopback, split
+from raft_dissect.diagnosis.words import server, servers
+from raft_dissect.util.addresses import split
 from raft_dissect.util.units import SECOND_NS, duration
 
 if TYPE_CHECKING:
@@ -21,9 +21,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
-    from raft_dissect.values.host import ServerProcess
 
-_MAX_HOSTS = 3
 _NEARLY_ALL = 0.9
 _SILENT = ("unanswered", "unacknowledged", "unresolved")
 
@@ -37,7 +35,6 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     name = server(view.server)
     is_leader = facts.current_leader is not None and facts.current_leader.leader == view.server
     if is_leader:
-        yield from _former_members(view, view.server, process)
         yield from _past_waits(facts)
     yield from kernel_faults(view)
     yield from stuck_connections(view, named)
@@ -64,22 +61,6 @@ def _past_waits(facts: ClusterFacts) -> Iterator[Step]:
         yield Step(
             f"{len(facts.long_waits)} statements waited for up to {duration(max(facts.long_waits))} during the check",
             "find them with `sql --top`, in a capture from `health --write`",
-        )
-
-
-def _former_members(view: HostView, name: ServerName, process: ServerProcess) -> Iterator[Step]:
-    """Describe the remote clients of a cluster that was never changed. A first member without a log starts one.
-
-    Members with names are those of LXD or Incus, whose port also serves their API.
-    """
-    own = view.facts.own
-    if own is None or own.name or view.facts.members != (own,) or view.facts.configuration_index != 1:
-        return
-    hosts = dict.fromkeys(split(caller)[0] for caller in process.callers)
-    if remote := [host for host in hosts if host not in own.hosts and not is_loopback(host)]:
-        yield Step(
-            f"{server(name)} has no other member, but has clients on {listed(remote[:_MAX_HOSTS])}",
-            "if those were members, it has lost its log, so run `sudo raft-dissect disk` on them before any change",
         )
 
 

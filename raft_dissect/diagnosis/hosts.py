@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.hosts import has_leader, is_blocked, is_hung, is_uncontacted, lacks_address, voters_of
-from raft_dissect.cluster.state.rosters import led_since
 from raft_dissect.diagnosis import memory
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
+from raft_dissect.diagnosis.lost_logs import lost_log
 from raft_dissect.diagnosis.probes import certificate_faults, peer_faults
 from raft_dissect.diagnosis.redirections import redirected
 from raft_dissect.diagnosis.words import SAFE_RESTART, listed, quorum_impact, server, servers
@@ -57,7 +57,7 @@ def _finding(kind: str, name: ServerName, text: Description, advice: Advice, sev
 def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Member) -> Iterator[Finding]:
     """Yield the faults of the local server, causes before their consequences."""
     host, is_led = view.facts, has_leader(facts, view)
-    yield from _lost_log(facts, view, name)
+    yield from lost_log(facts, view, name)
     if view.log_fault in ("deleted", "moved"):
         return  # its member files are gone too
     is_readdressed = host.configured_address is not None and not is_led
@@ -183,49 +183,6 @@ def _no_route(facts: ClusterFacts, view: HostView, name: ServerName) -> Finding:
     names = peers if {*peers}.isdisjoint(voters_of(facts)) and not is_offline else (name, *peers)
     text = Description(f"{server(name)} {'had' if ended else 'has'} {fault} {servers(peers)}")
     return Finding.of("warning", "no_route", text, Advice(action), names, (), ended)
-
-
-def _lost_log(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[Finding]:
-    """Report a log that is gone or replaced, or a truncated one that no other voter can complete."""
-    if view.log_fault == "deleted":
-        text = Description("writes to a Raft log that was deleted", "it loses those entries when it stops")
-        advice = Advice("back up the database before any restart, and read `raft-dissect explain membership`")
-    elif view.log_fault == "moved":
-        text = Description("runs without its data directory", "the directory was moved, replaced or mounted over")
-        advice = Advice(
-            "put the original directory back, and back up the database: a restart may fail",
-            "Segments that filled up meanwhile leave a gap in the log, with which the server cannot start.",
-        )
-    elif view.log_fault == "incomplete":
-        text = Description("has missing or damaged Raft files", "its next start may fail, or lose entries or its vote")
-        advice = Advice("back up the database before any restart, and restore the files if they were moved")
-    elif view.log_fault == "truncated" and view.is_sole_voter:
-        text = Description(
-            "discarded damaged log segments at a recent start, and is now the only voter",
-            "it may have lost committed data, and forgotten other members",
-        )
-        advice = _RUN_DISK._replace(action=f"compare its member list with those of other hosts, and {_RUN_DISK.action}")
-    elif _has_own_cluster(facts, view, name):
-        text = Description(
-            "is the only voter according to its own log, although another server leads it",
-            "it can become a second leader",
-        )
-        advice = Advice(
-            "check whether its data directory was replaced or is not mounted, "
-            "and read `raft-dissect explain membership`"
-        )
-    else:
-        return
-    yield _finding("log_lost", name, text, advice, "problem")
-
-
-def _has_own_cluster(facts: ClusterFacts, view: HostView, name: ServerName) -> bool:
-    """Whether a follower can elect itself. The first member bootstraps a new cluster if its directory is empty.
-
-    A log that was read before the leadership began may simply predate a promotion.
-    """
-    since = led_since(facts, name) if view.is_sole_voter and view.facts.configuration_index is not None else None
-    return since is not None and since <= view.place
 
 
 def _storage(view: HostView, name: ServerName) -> Iterator[Finding]:

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.detection.servers import LocalServer
     from raft_dissect.capture.processes.finding import Ends
-    from raft_dissect.disk.directory import Directory
+    from raft_dissect.disk.directory import Configuration, Directory
     from raft_dissect.values.host import OomKills, PeerHistory
 
 _MAX_CALLERS = 200
@@ -384,7 +384,18 @@ def _with_members(directory: Directory, listed: tuple[Member, ...], is_list_newe
     has_voters = any(member.role == "voter" for member in logged)
     if listed and is_idle and has_voters and (in_log is None or in_log.role == "spare" or is_list_newer):
         return HostFacts(listed, own=in_list or own)
-    return HostFacts(logged, configuration.log_index, in_log or own)
+    has_new_log = LXD_DATABASE in directory.files and _was_bootstrapped_again(configuration, listed)
+    return HostFacts(logged, configuration.log_index, in_log or own, has_new_log=has_new_log)
+
+
+def _was_bootstrapped_again(configuration: Configuration, listed: Sequence[Member]) -> bool:
+    """Whether the log of LXD or Incus begins with a network address. A first start always has the address `1`.
+
+    The name in `local.db` is copied from the cluster database, so a sole member with a name has been repaired.
+    """
+    is_repaired = len(listed) == 1 and listed[0].name is not None
+    is_clustered = any(is_place(member.address) for member in configuration.members)
+    return configuration.log_index == 1 and is_clustered and not is_repaired
 
 
 def _completed(member: Member, listed: Sequence[Member]) -> Member:

@@ -15,14 +15,13 @@ from raft_dissect.capture.detection.member_lists import LXD_DATABASE, LXD_RAFT_D
 from raft_dissect.capture.detection.servers import named_directories
 from raft_dissect.capture.processes.finding import name_of
 from raft_dissect.disk.segments import NAME as SEGMENT_NAME
-from raft_dissect.disk.small_files import METADATA_FILES
-from raft_dissect.disk.sources import SET_ASIDE, skim_directory, stored_configuration
+from raft_dissect.disk.small_files import METADATA_FILES, UNCLUSTERED
+from raft_dissect.disk.sources import SET_ASIDE, read_small_files, skim_directory, stored_configuration
 from raft_dissect.disk.startup import LIBRARIES, start
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from raft_dissect.capture.detection.servers import LocalServer
     from raft_dissect.values.host import LogFault
 
 _DELETED = " (deleted)"
@@ -41,10 +40,10 @@ def log_fault(pid: int, folder: str | None) -> LogFault | None:
     return "truncated" if folder is not None and _has_set_aside(folder) else None
 
 
-def has_forgotten_cluster(server: LocalServer) -> bool:
-    """Whether LXD or Incus runs standalone on the log of a cluster, as it does after the loss of `local.db`."""
+def has_forgotten_cluster(folder: str) -> bool:
+    """Whether LXD or Incus is standalone on the log of a cluster, as it is after the loss of `local.db`."""
     with suppress(OSError):
-        if server.is_standalone and (found := stored_configuration(f"/proc/{server.pid}/root{server.directory}")):
+        if read_small_files(folder).own == UNCLUSTERED and (found := stored_configuration(folder)):
             return len(found.members) > 1
     return False
 

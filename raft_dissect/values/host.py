@@ -345,6 +345,8 @@ class HostFacts(NamedTuple):
     redirections: tuple[Redirection, ...] = ()
     macs: tuple[int, ...] = ()
     """The MAC addresses of the devices that have the address of `own`, or a route to a member; as 48-bit numbers."""
+    has_new_log: bool = False
+    """Whether LXD or Incus bootstrapped its log while it was already clustered, and its database lacks it since."""
 
     @property
     def has_default_timers(self) -> bool:

@@ -1,9 +1,7 @@
 """Finding a member in a restart loop, or one that has forgotten its cluster or lost its data."""
 
 import os
-import sqlite3
 from argparse import Namespace
-from contextlib import closing
 
 import pytest
 
@@ -15,7 +13,7 @@ from raft_dissect.commands import local_member
 from raft_dissect.commands.exits import usage
 from raft_dissect.disk import host
 from raft_dissect.values import MemberList
-from tests.support.build.directories import member, write
+from tests.support.build.directories import local_database, member, write
 from tests.support.drive.command import run, run_process
 
 EXITED, RUNNING = (LocalServer(pid, "node", (), None) for pid in (1 << 30, 1))
@@ -38,12 +36,14 @@ def test_the_search_is_repeated(monkeypatch, tmp_path, first):
     assert local_member.find_member(options, 0).running.server == RUNNING
 
 
-def test_lxd_with_the_log_of_a_cluster_is_not_taken_for_a_standalone_server(monkeypatch, tmp_path):
-    forgotten = StoredMembers(tmp_path / "local.db", MemberList(()))
-    server = LocalServer(os.getpid(), "lxd", (), forgotten, write(tmp_path, member()))
+@pytest.mark.parametrize("is_selected", [False, True])
+def test_lxd_with_the_log_of_a_cluster_is_neither_standalone_nor_the_first_member(monkeypatch, tmp_path, is_selected):
+    folder = write(tmp_path / "global", {name: data for name, data in member().items() if ".yaml" not in name})
+    local_database(tmp_path, [])
+    server = LocalServer(os.getpid(), "lxd", (), StoredMembers(tmp_path / "local.db", MemberList(())), folder)
     monkeypatch.setattr(servers, "find_servers", lambda: Scan([server], []))
     monkeypatch.setattr(local_member, "_stopped", lambda _: [])
-    done = run("health")
+    done = run("health", *["--data-dir", str(folder)] * is_selected)
     assert done.code == 2
     assert "its Raft log belongs to a cluster" in done.err
 
@@ -61,12 +61,6 @@ def test_an_empty_data_directory_of_a_product_is_named_if_no_server_runs(monkeyp
 @pytest.mark.parametrize(("role", "is_damaged"), [(2, False), (0, True)], ids=["spare", "voter"])
 def test_the_empty_raft_directory_of_a_stopped_lxd_member_is_damaged_only_for_a_voter(tmp_path, role, is_damaged):
     (tmp_path / "global").mkdir()
-    with closing(sqlite3.connect(tmp_path / "local.db")) as database:
-        database.executescript(
-            "CREATE TABLE raft_nodes (id INTEGER PRIMARY KEY, address, role, name);"
-            "CREATE TABLE config (id INTEGER PRIMARY KEY, key, value);"
-            f"INSERT INTO raft_nodes VALUES (1, '10.0.0.1:8443', 0, 'a'), (2, '10.0.0.2:8443', {role}, 'b');"
-            "INSERT INTO config VALUES (1, 'cluster.https_address', '10.0.0.2:8443')"
-        )
+    local_database(tmp_path, [(1, "10.0.0.1:8443", 0, "a"), (2, "10.0.0.2:8443", role, "b")], "10.0.0.2:8443")
     done = run_process("health", "--data-dir", str(tmp_path / "global"))
     assert (done.code, "server b is not running" in done.out, "damaged" in done.out) == (12, True, is_damaged)

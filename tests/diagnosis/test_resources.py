@@ -179,18 +179,6 @@ def test_a_former_leader_is_hung_although_its_proxy_completes_handshakes():
     assert "server 10.88.0.11 is hung" in line("frozen-disk.at-successor")
 
 
-@pytest.mark.parametrize(("name", "member"), [("unmounted-directory", "10.88.0.11"), ("first-member-emptied", "10.77.0.3")])
-def test_the_roles_of_a_new_log_do_not_count_while_another_server_leads(name, member):
-    """The first member restarted with an empty directory, so it has its old id and a new configuration.
-
-    It responds only in the first capture. The other two voters keep committing in both.
-    """
-    said = line(name)
-    assert f"server {member} is the only voter according to its own log" in said
-    assert "too few voters" not in said
-    assert "quorum" not in said
-
-
 def test_a_starved_leader_does_not_suspect_the_disk_of_a_follower():
     """A quota gives 10.77.0.2 0.2 % of a CPU, so it reads the responses late."""
     assert "check the disk and the load of server 10.77.0.2;" in line("starved-leader.slow-writes")

@@ -10,6 +10,7 @@ from raft_dissect.disk.directory import Configuration
 from raft_dissect.host import inspection
 from raft_dissect.host.inspection import Target, inspections
 from raft_dissect.values import Member
+from tests.support.build.directories import local_database
 
 _ROLES = {"voter": 0, "standby": 1, "spare": 2}
 
@@ -132,3 +133,23 @@ def test_an_incomplete_log_does_not_replace_the_member_list(tmp_path, monkeypatc
     (tmp_path / "cluster.yaml").write_text("".join(f"- {as_yaml(member)}" for member in VOTING))
     facts, _ = next(inspections(Target(server=LocalServer(os.getpid(), "app", (), None, tmp_path))))
     assert facts.members == believed
+
+
+@pytest.mark.parametrize(
+    ("index", "logged", "name", "is_new"),
+    [
+        pytest.param(1, "10.0.0.1:8443", "", True, id="database/global was deleted"),
+        pytest.param(1, "10.0.0.1:8443", "a", False, id="repaired"),
+        pytest.param(21, "10.0.0.1:8443", "", False, id="clustering was enabled"),
+        pytest.param(1, "1", "", False, id="an old release keeps the first address"),
+    ],
+)
+def test_lxd_has_a_new_log_if_it_bootstrapped_while_clustered(tmp_path, monkeypatch, index, logged, name, is_new):
+    monkeypatch.setattr(
+        inspection, "stored_configuration", lambda _: Configuration(index, (Member(logged, "voter", 1),))
+    )
+    monkeypatch.setattr(inspection, "_with_damage", lambda facts, *_: facts)
+    (tmp_path / "global").mkdir()
+    local_database(tmp_path, [(1, "10.0.0.1:8443", 0, name)], "10.0.0.1:8443")
+    ((facts, _),) = inspections(Target(folder=str(tmp_path / "global")))
+    assert facts.has_new_log == is_new

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import io
 import json
+import sqlite3
 import struct
 import tarfile
+from contextlib import closing
 from functools import cache
 from typing import TYPE_CHECKING
 
@@ -140,3 +142,12 @@ def archive_members(folder: Path) -> None:
                 for file in example:
                     if file.name.startswith(f"{member}/"):
                         archive.addfile(file, example.extractfile(file))
+
+
+def local_database(folder: Path, nodes: Sequence[tuple[int, str, int, str]], own: str | None = None) -> None:
+    """Write LXD's `local.db`. A node has an id, an address, a role and a name; `own` is the server's address."""
+    with closing(sqlite3.connect(folder / "local.db")) as database, database:
+        database.execute("CREATE TABLE raft_nodes (id INTEGER PRIMARY KEY, address, role, name)")
+        database.execute("CREATE TABLE config (id INTEGER PRIMARY KEY, key, value)")
+        database.executemany("INSERT INTO raft_nodes VALUES (?, ?, ?, ?)", nodes)
+        database.execute("INSERT INTO config VALUES (1, 'cluster.https_address', ?)", [own])
