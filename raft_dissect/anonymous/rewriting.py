@@ -214,6 +214,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         redirections=tuple(map(redirection, facts.redirections)),
         macs=tuple(map(mac, facts.macs)),
         has_new_log=facts.has_new_log,
+        has_empty_log=facts.has_empty_log,
     )
 
 

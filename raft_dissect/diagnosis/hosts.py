@@ -115,8 +115,9 @@ def _address_missing(facts: ClusterFacts, view: HostView, name: ServerName, own:
         summary += f", but that of {server(other)}"
         swapped = "check DHCP and the addresses of both hosts, which may have been swapped"
         advice = advice._replace(action=f"{swapped}, and whether this data directory was copied from the other host")
-        if view.is_stopped:  # if the directory is a copy, the real server is running, and has its address
-            summary = f"a stopped server here has the data of {server(name)}, but the address of {server(other)}"
+        if not view.facts.is_bound_to_address:  # if the directory is a copy, the real server has its address
+            here = "a stopped server here" if view.is_stopped else "the server here"
+            summary = f"{here} has the data of {server(name)}, but the address of {server(other)}"
             advice = Advice(advice.action, "Do not start a copy: two servers with one id can lose data.")
             return Finding.of("warning", "address_missing", Description(summary), advice, (name,), ())
     return _finding("address_missing", name, Description(summary, "" if own.resolved else detail), advice)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.state.hosts import voters_of
 from raft_dissect.cluster.state.rosters import led_since
 from raft_dissect.diagnosis.findings import Advice, Description, Finding, Step
 from raft_dissect.diagnosis.words import first_few, server, servers
@@ -26,7 +27,7 @@ _CHECK_DIRECTORY = Advice(
 
 def lost_log(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[Finding]:
     """Report a log that is gone or replaced, or a truncated one that no other voter can complete."""
-    if found := _damage(view) or _replacement(facts, view, name):
+    if found := _damage(view) or _emptied(facts, view) or _replacement(facts, view, name):
         text, advice = found
         text = text._replace(summary=f"{server(name)} {text.summary}")
         yield Finding.of("problem", "log_lost", text, advice, (name,), ())
@@ -55,6 +56,16 @@ def _damage(view: HostView) -> tuple[Description, Advice] | None:
             "and run `sudo raft-dissect disk` before you change anything"
         )
     return None
+
+
+def _emptied(facts: ClusterFacts, view: HostView) -> tuple[Description, Advice] | None:
+    """Describe a running voter without a log. While a leader is in contact, the traffic shows whether it catches up."""
+    if not view.facts.has_empty_log or view.is_stopped or view.server not in voters_of(facts) or facts.leaders:
+        return None
+    text = Description(
+        "is listed as a voter, but its Raft log is empty", "it cannot vote until a leader has sent it the log"
+    )
+    return text, _CHECK_DIRECTORY
 
 
 def _replacement(facts: ClusterFacts, view: HostView, name: ServerName) -> tuple[Description, Advice] | None:

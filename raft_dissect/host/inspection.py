@@ -18,7 +18,7 @@ from raft_dissect.disk.analysis import analyze_directories
 from raft_dissect.disk.host import programs_of
 from raft_dissect.disk.segments import NAME as SEGMENT_NAME
 from raft_dissect.disk.small_files import CLUSTER, INFO, JOIN, METADATA_FILES, MemberFile
-from raft_dissect.disk.sources import read_directories, read_small_files, stored_configuration
+from raft_dissect.disk.sources import read_directories, read_small_files, skim_directory, stored_configuration
 from raft_dissect.disk.startup import likely_library, newest_metadata, start
 from raft_dissect.host.connections import gap_wait_ms, handshake_wait_ms, peer_history, silence_ms
 from raft_dissect.host.file_system import with_file_system
@@ -377,7 +377,9 @@ def _with_members(directory: Directory, listed: tuple[Member, ...], is_list_newe
     configuration = stored_configuration(folder)
     in_list = own and _entry(own, listed)
     if configuration is None:
-        return HostFacts(listed, own=in_list or (own if listed else None))
+        skimmed = skim_directory(folder)
+        is_empty = skimmed is not None and not skimmed.stored_log().last_index
+        return HostFacts(listed, own=in_list or (own if listed else None), has_empty_log=is_empty)
     logged = tuple(_completed(member, listed) for member in configuration.members)
     in_log = own and _entry(own, logged)
     is_idle = own is not None and all(member.id for member in listed) and (in_list is None or in_list.role == "spare")

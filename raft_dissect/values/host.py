@@ -347,6 +347,8 @@ class HostFacts(NamedTuple):
     """The MAC addresses of the devices that have the address of `own`, or a route to a member; as 48-bit numbers."""
     has_new_log: bool = False
     """Whether LXD or Incus bootstrapped its log while it was already clustered, and its database lacks it since."""
+    has_empty_log: bool = False
+    """Whether the directory holds neither an entry nor a snapshot. That is normal only for a spare."""
 
     @property
     def has_default_timers(self) -> bool:

@@ -1,9 +1,9 @@
-"""The first member starts without its log, and so bootstraps an empty cluster. Captures are from `health --write`."""
+"""Members that start without their log. The first one then bootstraps an empty cluster."""
 
 import pytest
 
 from raft_dissect.values import Member
-from tests.support.build.hosts import RUNNING, host, write_inspected
+from tests.support.build.hosts import FOLLOWING, RUNNING, host, write_inspected
 from tests.support.build.scripts import address
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
@@ -52,3 +52,24 @@ def test_lxd_with_a_new_log_is_not_a_healthy_cluster_of_one(tmp_path):
     said = run("health", write_inspected(tmp_path, host(1, ["voter"], has_new_log=True))).out
     assert said.startswith("degraded: ")
     assert "has lost its Raft log, and started an empty database" in said
+
+
+@pytest.mark.parametrize(
+    ("role", "packets", "is_named"),
+    [("voter", (), True), ("spare", (), False), ("voter", FOLLOWING, False)],
+    ids=["voter", "spare", "about to catch up"],
+)
+def test_a_voter_with_an_empty_log_cannot_help_to_elect_a_leader(tmp_path, role, packets, is_named):
+    facts = host(2, ["voter", role, "voter"], configuration_index=None, has_empty_log=True)
+    said = run("health", write_inspected(tmp_path, facts, packets)).out
+    assert ("server node2 is listed as a voter, but its Raft log is empty" in said) == is_named
+
+
+@pytest.mark.parametrize(
+    ("is_bound", "fault"),
+    [(False, "the server here has the data of server node1"), (True, "server node1 does not have its address")],
+    ids=["may be a copy", "had the address at its start"],
+)
+def test_the_owner_of_a_copied_directory_is_not_blamed(tmp_path, is_bound, fault):
+    facts = host(1, has_address=False, address_instead=address(3), is_bound_to_address=is_bound)
+    assert run("health", write_inspected(tmp_path, facts)).out.startswith(f"unknown: {fault}")

@@ -107,7 +107,7 @@ def test_a_server_without_a_log_is_identified_although_its_member_list_lacks_it(
     (tmp_path / "info.yaml").write_text(as_yaml(third).replace("\n  ", "\n"))
     (tmp_path / "cluster.yaml").write_text(f"- {as_yaml(first)}")
     facts, _ = next(inspections(Target(folder=str(tmp_path))))
-    assert (facts.members, facts.own.address) == ((first,), third.address)
+    assert (facts.members, facts.own.address, facts.has_empty_log) == ((first,), third.address, True)
 
 
 def test_a_joining_server_is_not_taken_for_the_member_that_has_its_id(tmp_path):
