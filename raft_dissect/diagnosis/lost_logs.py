@@ -23,6 +23,10 @@ _CHECK_DIRECTORY = Advice(
     "check whether its data directory was replaced or is not mounted, and read `raft-dissect explain membership`",
     "The other members may hold the only copy of the database, so do not remove or empty them.",
 )
+_CHECK_RECOVERY = Advice(
+    "check whether a recovery was forced on it, or an old backup restored, and read `raft-dissect explain membership`",
+    "Writes that it accepts never reach the other members, and are lost when it joins them again.",
+)
 
 
 def lost_log(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[Finding]:
@@ -74,7 +78,8 @@ def _replacement(facts: ClusterFacts, view: HostView, name: ServerName) -> tuple
     # A log that was read before the leadership began may simply predate a promotion.
     if (since := led_since(facts, name)) is not None and since <= view.place:
         summary = "is the only voter according to its own log, although another server leads it"
-        return Description(summary, "it can become a second leader"), _CHECK_DIRECTORY
+        text = Description(summary, "it can act as a second leader, with a database of its own")
+        return text, _CHECK_DIRECTORY if view.facts.configuration_index == 1 else _CHECK_RECOVERY
     if view.facts.has_new_log:
         summary = "has lost its Raft log, and started an empty database"
         return Description(summary, "it was already clustered when its present log began"), _CHECK_DIRECTORY

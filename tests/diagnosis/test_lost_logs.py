@@ -26,6 +26,12 @@ def test_the_roles_of_a_new_log_do_not_count_while_another_server_leads(name, me
     assert "quorum" not in said
 
 
+@pytest.mark.parametrize(("index", "cause"), [(1, "data directory was replaced"), (40, "a recovery was forced")])
+def test_only_a_log_that_never_had_other_members_points_to_the_directory(tmp_path, index, cause):
+    facts = host(2, ["spare", "voter"], configuration_index=index)
+    assert cause in run("health", write_inspected(tmp_path, facts, FOLLOWING)).out
+
+
 def test_a_sole_member_that_gets_vote_requests_has_lost_its_log():
     """10.77.0.3 and 10.77.0.1 were emptied. Only 10.77.0.2 has the database, but all clients write to the new one."""
     said = line("new-database")

@@ -227,6 +227,18 @@ def empty_member_list(lab: Lab) -> None:
     lab.expect_later(_NO_FAULT)
 
 
+def lost_logs(lab: Lab) -> None:
+    """Only the last member keeps its log. The first one bootstraps an empty cluster, which the clients then use."""
+    first, second, _ = lab.members
+    lab.inflict("kill", first, second)
+    for host in (first, second):
+        for path in lab.data(host).iterdir():
+            if path.suffix != ".yaml":
+                path.unlink()
+        lab.cluster.launch(host)
+    lab.expect_later(Truth([DEGRADED], [first, second], "data directory was replaced", ""), [first])
+
+
 def reinstalled(lab: Lab) -> None:
     """A server that is not clustered now runs at the member's address, with a certificate of its own."""
     *others, victim = lab.members
@@ -313,6 +325,7 @@ SCENARIOS = {
     "restart-loop": Scenario(restart_loop, products=_GO),
     "incomplete-upgrade": Scenario(incomplete_upgrade, 4, _LXD),
     "reinstalled": Scenario(reinstalled, products=_LXD),
+    "lost-logs": Scenario(lost_logs),
     "hosts-off": Scenario(hosts_off, products=_GO),
     "firewall": Scenario(firewall, products=_GO),
     "small-mtu": Scenario(networks.small_mtu, loaded=True),

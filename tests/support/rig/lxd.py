@@ -77,6 +77,7 @@ def members_by_host(member_list: Sequence[dict[str, Any]]) -> dict[int, Member]:
             is_standby="database-standby" in member["roles"],
         )
         for member in member_list
+        if member["server_name"] != "none"  # the only row of a new, empty database
     }
 
 
