@@ -21,8 +21,9 @@ from typing import TYPE_CHECKING, NoReturn
 from raft_dissect.capture.host_records import decode_facts, encode_facts
 from raft_dissect.capture.interfaces.namespaces import has_other_network, network_of
 from raft_dissect.capture.interfaces.privileges import drop_privileges
+from raft_dissect.host.addresses import with_addresses
 from raft_dissect.host.conntrack import translations
-from raft_dissect.host.inspection import inspections, with_addresses
+from raft_dissect.host.inspection import inspections
 from raft_dissect.host.load import counters, load_between
 from raft_dissect.host.probes import Api, probe, resolve
 from raft_dissect.host.process import SlowAppends, appending, is_suspended

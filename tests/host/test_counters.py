@@ -13,7 +13,7 @@ from tests.support.skips import needs_clusters
 
 _INSPECT = """
 import json, sys
-from raft_dissect.host.inspection import with_addresses
+from raft_dissect.host.addresses import with_addresses
 from raft_dissect.values import Member
 from raft_dissect.values.host import HostFacts
 

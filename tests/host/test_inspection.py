@@ -7,7 +7,8 @@ import pytest
 
 from raft_dissect.capture.detection.servers import LocalServer
 from raft_dissect.disk.directory import Configuration
-from raft_dissect.host import inspection
+from raft_dissect.host import inspection, stored_members
+from raft_dissect.host.addresses import with_addresses
 from raft_dissect.host.inspection import Target, inspections
 from raft_dissect.values import Member
 from tests.support.build.directories import local_database
@@ -39,7 +40,7 @@ VOTING, DEMOTED = members("voter", "voter", "voter"), members("voter", "voter", 
     ],
 )
 def test_the_roles_at_member_3(tmp_path, monkeypatch, logged, listed, is_list_newer, believed):
-    monkeypatch.setattr(inspection, "stored_configuration", lambda _: logged and Configuration(9, logged))
+    monkeypatch.setattr(stored_members, "stored_configuration", lambda _: logged and Configuration(9, logged))
     monkeypatch.setattr(inspection, "_with_damage", lambda facts, *_: facts)
     (tmp_path / "info.yaml").write_text(as_yaml(VOTING[2]).replace("\n  ", "\n"))
     (tmp_path / "cluster.yaml").write_text("".join(f"- {as_yaml(member)}" for member in listed))
@@ -54,7 +55,7 @@ def test_an_old_list_is_not_believed_because_it_was_replaced_after_it_had_been_r
         (tmp_path / "cluster.yaml").write_text("".join(f"- {as_yaml(member)}" for member in VOTING))
         return Configuration(9, VOTING)
 
-    monkeypatch.setattr(inspection, "stored_configuration", read_log)
+    monkeypatch.setattr(stored_members, "stored_configuration", read_log)
     monkeypatch.setattr(inspection, "_with_damage", lambda facts, *_: facts)
     (tmp_path / "info.yaml").write_text(as_yaml(VOTING[2]).replace("\n  ", "\n"))
     (tmp_path / "cluster.yaml").write_text("".join(f"- {as_yaml(member)}" for member in DEMOTED))
@@ -81,7 +82,7 @@ def test_an_old_list_is_not_believed_because_it_was_replaced_after_it_had_been_r
     ],
 )
 def test_the_member_files_are_compared_with_the_log(tmp_path, monkeypatch, files, expected):
-    monkeypatch.setattr(inspection, "stored_configuration", lambda _: Configuration(9, VOTING))
+    monkeypatch.setattr(stored_members, "stored_configuration", lambda _: Configuration(9, VOTING))
     monkeypatch.setattr(inspection, "_with_damage", lambda facts, *_: facts)
     listed = "".join(f"- {as_yaml(member)}" for member in VOTING)
     for name, text in ({"info.yaml": "Address: 10.0.0.3:9000\nID: 3\n", "cluster.yaml": listed} | files).items():
@@ -94,7 +95,7 @@ def test_the_member_files_are_compared_with_the_log(tmp_path, monkeypatch, files
 @pytest.mark.parametrize(("role", "unusable"), [("voter", None), ("standby", "cluster.yaml")])
 def test_a_member_file_must_list_a_voter(tmp_path, monkeypatch, role, unusable):
     members = (*VOTING[:2], VOTING[2]._replace(role=role))
-    monkeypatch.setattr(inspection, "stored_configuration", lambda _: Configuration(9, members))
+    monkeypatch.setattr(stored_members, "stored_configuration", lambda _: Configuration(9, members))
     monkeypatch.setattr(inspection, "_with_damage", lambda facts, *_: facts)
     (tmp_path / "info.yaml").write_text("Address: 10.0.0.3:9000\nID: 3\n")
     (tmp_path / "cluster.yaml").write_text(f"- {as_yaml(VOTING[2])}")
@@ -115,7 +116,7 @@ def test_a_joining_server_is_not_taken_for_the_member_that_has_its_id(tmp_path):
     (tmp_path / "info.yaml").write_text("Address: 127.0.0.2:9000\nID: 3\n")
     (tmp_path / "cluster.yaml").write_text("- Address: 127.0.0.1:9000\n  ID: 3\n")
     ((facts, _),) = inspections(Target(folder=str(tmp_path)))
-    assert inspection.with_addresses(facts, None).own.address == "127.0.0.2:9000"
+    assert with_addresses(facts, None).own.address == "127.0.0.2:9000"
 
 
 def test_the_check_of_a_large_directory_ends_at_the_time_limit(tmp_path, monkeypatch):
@@ -127,7 +128,7 @@ def test_the_check_of_a_large_directory_ends_at_the_time_limit(tmp_path, monkeyp
 @pytest.mark.parametrize(("fault", "believed"), [("incomplete", VOTING), (None, VOTING[:1])])
 def test_an_incomplete_log_does_not_replace_the_member_list(tmp_path, monkeypatch, fault, believed):
     """The log has lost the entries with which members 2 and 3 joined."""
-    monkeypatch.setattr(inspection, "stored_configuration", lambda _: Configuration(1, VOTING[:1]))
+    monkeypatch.setattr(stored_members, "stored_configuration", lambda _: Configuration(1, VOTING[:1]))
     monkeypatch.setattr(inspection, "log_fault", lambda *_: fault)
     (tmp_path / "info.yaml").write_text("Address: 10.0.0.1:9000\nID: 1\n")
     (tmp_path / "cluster.yaml").write_text("".join(f"- {as_yaml(member)}" for member in VOTING))
@@ -146,7 +147,7 @@ def test_an_incomplete_log_does_not_replace_the_member_list(tmp_path, monkeypatc
 )
 def test_lxd_has_a_new_log_if_it_bootstrapped_while_clustered(tmp_path, monkeypatch, index, logged, name, is_new):
     monkeypatch.setattr(
-        inspection, "stored_configuration", lambda _: Configuration(index, (Member(logged, "voter", 1),))
+        stored_members, "stored_configuration", lambda _: Configuration(index, (Member(logged, "voter", 1),))
     )
     monkeypatch.setattr(inspection, "_with_damage", lambda facts, *_: facts)
     (tmp_path / "global").mkdir()

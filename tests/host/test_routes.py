@@ -15,7 +15,7 @@ pytestmark = needs_clusters()
 
 _FACTS = """
 import sys
-from raft_dissect.host.inspection import with_addresses
+from raft_dissect.host.addresses import with_addresses
 from raft_dissect.values import Member
 from raft_dissect.values.host import HostFacts
 
