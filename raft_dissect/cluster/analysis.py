@@ -131,6 +131,7 @@ class Analysis:
         """Pass one event to the trackers, without using the fast path for steady-state messages."""
         if isinstance(event, HostNotice):
             self.reach.notice(event)
+            self.servers.notice(event)
         elif isinstance(event, ProcessEvent):
             self.change_count += 1
             self.servers.traced(event.hosts)
@@ -150,8 +151,7 @@ class Analysis:
         elif isinstance(event, TransportEvent):
             self.paths.event(event)
             self.reach.event(event)
-            if event.kind in ("closed", "reset"):
-                self.servers.restarts.left(event.stream, self.servers.receiver(event.stream), event.place)
+            self.servers.transport(event)
         elif isinstance(event, StreamClosed):
             self._directions.pop(event.stream, None)
             self.paths.closed(event.stream, event.place)

@@ -7,8 +7,12 @@ import pytest
 from raft_dissect import analyze
 from tests.drills.stored import diagnosed
 from tests.support.build import rewriting
+from tests.support.build.absences import refused
 from tests.support.build.hosts import host, write_inspected
+from tests.support.build.notices import arp
 from tests.support.build.scripts import Script
+from tests.support.build.tcp_fields import sent_at
+from tests.support.build.transformations import by_time, numbered
 from tests.support.drive.command import run
 from tests.support.paths import SITUATIONS, TEST_DATA
 
@@ -55,6 +59,26 @@ def test_responses_count_for_a_member_only_if_no_other_can_have_sent_them(
     states = {member["name"]: member["state"] for member in record["members"]}
     assert states["node1"] == "leader"
     assert {number for number in (2, 3) if states[f"node{number}"] == "follower"} == following
+
+
+ATTEMPTS = range(0, 10_000, 1000)
+
+
+@pytest.mark.parametrize(
+    "failures",
+    [
+        pytest.param(refused(*ATTEMPTS, by=3), id="its host refuses connections"),
+        pytest.param([(time, arp(1, "10.0.0.1", "10.0.0.3")) for time in ATTEMPTS], id="its host is off"),
+    ],
+)
+def test_a_follower_at_a_second_address_is_recognized_while_the_other_voter_is_down(tmp_path, failures):
+    script = Script(handshakes=False).connect_from(2, 102)
+    for time in range(0, 10_000, 100):
+        script.at(time).append(1, 2, 2, (1, 1)).at(time + 1).result(2, 1, 2, 1)
+    packets = numbered(by_time([*script.packets(), *sent_at(*failures)]))
+    (record,) = run("health", "--json", write_inspected(tmp_path, host(1), packets)).records
+    states = {member["name"]: member["state"] for member in record["members"]}
+    assert (states["node2"], record["state"]) == ("follower", "degraded")
 
 
 def test_a_follower_whose_packets_arrive_on_another_interface_is_not_blamed(tmp_path):

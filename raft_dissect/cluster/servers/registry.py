@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import KnownBy, ServerName
     from raft_dissect.cluster.servers.directory import Identity
-    from raft_dissect.values import Endpoint, Message, Place, Stream
+    from raft_dissect.values import Endpoint, HostNotice, Message, Place, Stream, TransportEvent
 
 
 Shape = tuple[int, int, int, bool]
@@ -241,6 +241,18 @@ class Servers:
         self.identities.message(message)
         for stream in self.second_addresses.message(message) if self.directory.listed else ():
             self.sender(stream)  # names the sender before its listening address becomes a second server
+
+    def transport(self, event: TransportEvent) -> None:
+        """Record a connection that has ended, or could not be opened."""
+        if event.kind in ("closed", "reset"):
+            self.restarts.left(event.stream, self.receiver(event.stream), event.place)
+        elif event.kind in ("refused", "unanswered", "asking"):
+            self.second_addresses.failed(event.stream.destination.host, event.stream.destination.port)
+
+    def notice(self, notice: HostNotice) -> None:
+        """Record ARP or ICMP evidence that a host cannot be reached."""
+        if notice.kind != "too_big":  # small packets still pass
+            self.second_addresses.failed(notice.host, notice.port)
 
     def opened(self, stream: Stream, place: Place) -> tuple[Server, Server]:
         """Record a stream's handshake, and return its sender and receiver."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.util.addresses import port_number
 from raft_dissect.util.bounded import put
 from raft_dissect.wire.table import APPEND_ENTRIES, APPEND_ENTRIES_RESULT
 
@@ -37,6 +38,14 @@ class SecondAddresses:
         self._identities, self._directory = identities, identities.directory
         self._uses: dict[Stream, _Use] = {}
         self._latest: dict[tuple[str, Endpoint], Stream] = {}
+        self._unconnected: set[Member] = set()
+        """The members whose port was tried in vain. If one returns, the capture shows the new connection to it."""
+
+    def failed(self, host: str, port: int | None) -> None:
+        """Record a connection attempt that was refused or got no response. Without a port, the host was not found."""
+        member = self._directory.listed_on(host)
+        if member is not None and port in (None, port_number(member.address)):
+            self._unconnected.add(member)
 
     def connected(self, stream: Stream, place: Place) -> None:
         """Record a stream that is in use. A server has one connection to each peer, so a second one reveals NAT."""
@@ -102,7 +111,7 @@ class SecondAddresses:
             return set()
         receiving = set(map(directory.listed_on, addressed))
         # A trace may not show the requests to every replica.
-        silent = receiving | {member for member in directory.listed if member.role != "spare"}
+        silent = receiving | ({member for member in directory.listed if member.role != "spare"} - self._unconnected)
         silent -= set(map(directory.listed_on, (stream.destination.host, *(other.source.host for other in others))))
         responding = {self._identities.sender(other).id for other in others}
         silent -= {member for member in directory.listed if member.id and member.id in responding}
