@@ -12,13 +12,25 @@ case "$*" in
   *) echo "usage: sh install.sh [--tests]" >&2 && exit 2 ;;
 esac
 
-apt_get update
-apt_get install python3-venv
-python3 -m venv .venv
+version=$(cat .python-version)
+python=python$version
+if ! "$python" -c '' 2>/dev/null; then
+  python=python3
+  if ! "$python" -c "import sys; sys.exit(sys.version_info < ($(echo "$version" | tr . ,)))" 2>/dev/null; then
+    echo "install.sh: Python $version or later is required; see docs/building.md" >&2 && exit 1
+  fi
+fi
+if ! "$python" -c 'import ensurepip' 2>/dev/null; then # Debian and Ubuntu package it separately
+  apt_get update
+  apt_get install "$python-venv"
+fi
+# An environment that an older Python created would keep using it.
+[ "$(.venv/bin/python -V 2>/dev/null)" = "$("$python" -V)" ] || "$python" -m venv --clear .venv
 if [ $# -eq 0 ]; then
   exec .venv/bin/pip install .
 fi
 
+apt_get update
 # Some distributions lack the servers or the browser. The tests that need them are then skipped with a reason.
 apt_get install gcc libc6-dev pkg-config iproute2 iptables tcpdump libraft-dev libuv1-dev libdqlite-dev || true
 # pip and apt each use one core, so they run in parallel. Most installed modules are never imported, hence --no-compile.

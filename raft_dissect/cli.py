@@ -130,6 +130,7 @@ def _parser(wanted: str | None = None) -> ArgumentParser:
         prog="raft-dissect",
         usage="%(prog)s [-h] [--version] COMMAND ...",
         description="Dissect and diagnose the Raft traffic of dqlite, cowsql, LXD, Incus, MicroK8s and Juju clusters.",
+        color=False,  # argparse would colour only its own sections of the help
     )
     parser.add_argument(
         "--version", action=Version, nargs=0, help="show the version and whether it is compiled, and exit"

@@ -18,15 +18,19 @@ jobs:
       options: --privileged --pid=host --cgroupns=host
     steps:
       - name: Install the tools that .ci/run expects
-        run: apt-get update -q && apt-get install -qy bzip2 ca-certificates curl git python3
+        run: apt-get update -q && apt-get install -qy bzip2 ca-certificates curl git
       - uses: actions/checkout@v4
       - name: Let root use the checkout
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - name: Install micromamba, with which .ci/oldest gets Python 3.10
+      - name: Install micromamba
         uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - name: Install Python where an ordinary user can run it
+        run: |
+          micromamba create --yes --prefix /opt/python --override-channels --channel conda-forge "python=$(cat .python-version)"
+          ln -s /opt/python/bin/python3* /usr/local/bin/
       - run: .ci/run
 
   packages:
@@ -36,7 +40,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.12"
+          python-version-file: .python-version
       - run: tools/packages
       - uses: actions/upload-artifact@v4
         with:

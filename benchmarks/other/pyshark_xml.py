@@ -1,5 +1,6 @@
 """Count the messages that pyshark finds with the baseline's Lua dissector. Only XML mode returns them all."""
 
+import asyncio
 import sys
 from pathlib import Path
 
@@ -7,7 +8,8 @@ import pyshark  # type: ignore[import-untyped, import-not-found, unused-ignore] 
 
 script = Path(__file__).resolve().parent.parent / "baseline.lua"
 capture = pyshark.FileCapture(
-    sys.argv[1],
+    eventloop=asyncio.new_event_loop(),  # pyshark 0.6 cannot create one on Python 3.14 or later
+    input_file=sys.argv[1],
     display_filter="craft",
     keep_packets=False,
     custom_parameters=["-X", f"lua_script:{script}"],

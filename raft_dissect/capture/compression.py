@@ -88,7 +88,7 @@ def detect_compression(head: bytes) -> Compression | None:
     return next((known for known in _COMPRESSIONS if head.startswith(known.magic)), None)
 
 
-_REQUIREMENTS = {"zstd": "zstandard>=0.22", "lz4": "lz4>=4.3"}
+_REQUIREMENTS = {"zstd": "zstandard>=0.22", "lz4": "lz4>=4.4.5"}
 
 
 class DecompressedStream:

@@ -101,7 +101,7 @@ def on_dask(check: Check, paths: Sequence[str], address: str) -> Results:
     try:
         from distributed import Client  # an optional package
     except ImportError as error:
-        raise UnavailableError("--scheduler", f"requires Dask: {install_command('distributed>=2024.8')}") from error
+        raise UnavailableError("--scheduler", f"requires Dask: {install_command('distributed>=2027.1')}") from error
     import logging
 
     logging.disable()

@@ -45,14 +45,14 @@ class CommandParser(argparse.ArgumentParser):
         _check_pipes(found)
         return found, unknown
 
-    def format_help(self) -> str:
+    def format_help(self, formatter: argparse.HelpFormatter | None = None) -> str:
         from raft_dissect.commands.guide import (
             examples_text,
             exit_codes_text,
         )  # imported lazily: start-up time
 
         command = self.prog.split()[-1]
-        return super().format_help() + exit_codes_text(command, _help_width()) + examples_text(command)
+        return super().format_help(formatter) + exit_codes_text(command, _help_width()) + examples_text(command)
 
 
 def _check_pipes(options: argparse.Namespace) -> None:
@@ -77,11 +77,11 @@ def _help_width() -> int:
 class ProgramParser(argparse.ArgumentParser):
     """The top-level parser, whose help groups the commands by task."""
 
-    def format_help(self) -> str:
+    def format_help(self, formatter: argparse.HelpFormatter | None = None) -> str:
         from raft_dissect.commands.guide import commands_text, examples_text  # imported lazily: start-up time
         from raft_dissect.commands.interface import summaries_of
 
-        return super().format_help() + commands_text(summaries_of(self), _help_width()) + examples_text("")
+        return super().format_help(formatter) + commands_text(summaries_of(self), _help_width()) + examples_text("")
 
     def error(self, message: str) -> NoReturn:
         super().error(f"{message}; see `{self.prog} --help`")

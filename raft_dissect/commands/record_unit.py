@@ -102,7 +102,7 @@ def _program_obstacles(options: argparse.Namespace, program: Path, user: str) ->
     if options.metrics is None:
         return  # everything else is loaded before root is dropped
     if find_spec("prometheus_client") is None:
-        yield f"--metrics requires the prometheus-client package: {install_command('prometheus-client>=0.20')}"
+        yield f"--metrics requires the prometheus-client package: {install_command('prometheus-client>=0.27')}"
     for path in (os.__file__,) if is_zipapp() else (program, os.__file__):
         if barrier := _barrier(Path(path), user):
             yield f"with --metrics, user {user} must read {path}, but cannot access {barrier}; install it in /opt"

@@ -20,7 +20,7 @@ def package_file(path: str) -> bytes:
 
 
 def install_command(*requirements: str) -> str:
-    """Return the shell command that adds optional packages, such as `textual>=8`, to this installation.
+    """Return the shell command that adds optional packages, such as `textual>=8.2`, to this installation.
 
     The command lists the packages instead of using an extra, because the name `raft_dissect` on a package index does
     not refer to this project.

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 import shutil
-import sys
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raft_dissect.util.installation import install_command
@@ -133,8 +132,6 @@ def _check_pyshark() -> None:
 def _missing(error: Exception) -> str:
     if isinstance(error, ModuleNotFoundError) and error.name != "pyshark":
         return f"pyshark requires {error.name}, which is not installed: {_INSTALL}"
-    if sys.version_info >= (3, 14):
-        return "pyshark is not installed; its latest release requires Python 3.13 or earlier"
     return f"pyshark is not installed: {_INSTALL}"
 
 

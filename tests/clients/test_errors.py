@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sqlite3
-import sys
 from contextlib import closing
 
 import pytest
@@ -23,8 +22,6 @@ CREATE VIRTUAL TABLE search USING fts5(body);
 
 
 def _failure(sql: str) -> Failure:
-    if sys.version_info < (3, 11):
-        pytest.skip("sqlite3 exposes error codes from Python 3.11 on")
     with closing(sqlite3.connect(":memory:")) as connection:
         connection.executescript(SCHEMA)
         with pytest.raises(sqlite3.Error) as caught:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sqlite3
-import sys
 from contextlib import closing
 
 import pytest
@@ -27,8 +26,6 @@ INSERT INTO strict VALUES (1);
 
 def _run(*texts: str) -> tuple[Dialogue, list[bool]]:
     """The exchanges of a client with SQLite's own results, and whether a transaction is open after each."""
-    if sys.version_info < (3, 11):
-        pytest.skip("sqlite3 exposes error codes from Python 3.11 on")
     dialogue, is_open = Dialogue(), []
     with closing(sqlite3.connect(":memory:", isolation_level=None)) as connection:
         connection.executescript(SCHEMA)

@@ -157,7 +157,7 @@ def test_a_missing_package_is_reported_with_its_install_command() -> None:
     )
     run = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
     error = "raft_dissect.live.metrics.view.MetricsError"
-    assert re.fullmatch(f"{error}: requires .* install .*'prometheus-client>=0.20'", run.stderr.splitlines()[-1])
+    assert re.fullmatch(f"{error}: requires .* install .*'prometheus-client>=0.27'", run.stderr.splitlines()[-1])
 
 
 @pytest.fixture

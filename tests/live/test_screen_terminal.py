@@ -217,7 +217,7 @@ def test_a_missing_terminal_is_reported() -> None:
 
 def test_without_textual_it_says_how_to_install_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "textual", None)
-    assert "pip install 'textual>=8'" in (what_is_missing() or "")
+    assert "pip install 'textual>=8.2'" in (what_is_missing() or "")
 
 
 def test_textual_is_imported_only_when_the_view_is_run() -> None:

@@ -77,6 +77,25 @@ def test_it_runs_from_source_on_a_python_for_which_it_has_no_bytecode(pyz: Path)
     assert bare(pyz, "--version", options=("-O",)).stdout == f"raft-dissect {__version__} (uncompiled)\n"
 
 
+def old_python(pyz: Path, path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Run the zipapp on a Python that claims to be 3.11."""
+    script = (
+        "import runpy, sys; sys.version_info = 3, 11; del sys.argv[0]; runpy.run_path(sys.argv[0], None, '__main__')"
+    )
+    command = [sys.executable, "-c", script, pyz, *arguments]
+    return subprocess.run(command, capture_output=True, text=True, env={"PATH": str(path)}, check=False)
+
+
+def test_an_old_python_hands_over_to_a_supported_one(pyz: Path, tmp_path: Path) -> None:
+    (tmp_path / "python3.15").symlink_to(sys.executable)
+    assert old_python(pyz, tmp_path, "--version").stdout == f"raft-dissect {__version__} (uncompiled)\n"
+
+
+def test_an_old_python_alone_names_the_required_version(pyz: Path, tmp_path: Path) -> None:
+    done = old_python(pyz, tmp_path, "health", "--nagios")
+    assert (done.returncode, done.stdout) == (3, "RAFT UNKNOWN - requires Python 3.15 or later, but this is 3.11\n")
+
+
 def test_it_has_the_licences(pyz: Path) -> None:
     with zipfile.ZipFile(pyz) as archive:
         (bundled,) = (name for name in archive.namelist() if re.fullmatch("prometheus_client-.*/LICENSE", name))

@@ -220,4 +220,4 @@ def test_the_export_does_not_import_pandas(tmp_path: Path) -> None:
 def test_without_pyarrow_the_command_says_how_to_install_it(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setitem(sys.modules, "pyarrow", None)
     done = run("messages", "--parquet", str(tmp_path / "new"), FILE.name)
-    assert (done.code, "pyarrow>=16" in one_line(done.err), (tmp_path / "new").exists()) == (4, True, False)
+    assert (done.code, "pyarrow>=27" in one_line(done.err), (tmp_path / "new").exists()) == (4, True, False)

@@ -1,6 +1,6 @@
 """Runs `health` and `live` without arguments on real three-member clusters, and compares them with the servers.
 
-    python -m tests.soak.detection lxd incus go --command '/usr/bin/python3.10 -I dist/raft-dissect.pyz'
+    python -m tests.soak.detection lxd incus go --command 'python3.15 -I dist/raft-dissect.pyz'
 
 LXD and Incus are watched from the member's network namespace, as on a host of their own. go-dqlite runs in its own PID,
 mount and network namespaces, and is watched from outside, as in a container. Each command sees only the process of one

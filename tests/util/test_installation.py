@@ -33,7 +33,7 @@ def test_the_command_suits_the_installer(
         (prefix / name).write_text(content)
     monkeypatch.setattr(sys, "prefix", str(prefix))
     monkeypatch.setattr(sys, "executable", "/my env/python")
-    assert install_command("textual>=8", "lz4") == f"{command} 'textual>=8' lz4"
+    assert install_command("textual>=8.2", "lz4") == f"{command} 'textual>=8.2' lz4"
 
 
 def test_nothing_installs_this_project_by_its_name() -> None:

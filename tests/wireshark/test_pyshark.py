@@ -26,7 +26,6 @@ from tests.support.drive.pysharks import (
     needs_pyshark,
     open_files,
     prepared_once,
-    skip_where_pyshark_cannot_be,
     write_heartbeats,
 )
 from tests.support.drive.stand_ins import program, stand_in
@@ -37,7 +36,6 @@ from tests.support.rig.networks import needs_root, new_namespace
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-skip_where_pyshark_cannot_be()
 pytestmark = needs_pyshark
 
 SMALL = PCAPS / "odd100-canon-0.9.0.pcap"

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.wireshark import pyshark_setup
 from tests.support.drive.command import environment
-from tests.support.drive.pysharks import Votes, needs_pyshark, prepared_once, skip_where_pyshark_cannot_be
+from tests.support.drive.pysharks import Votes, needs_pyshark, prepared_once
 from tests.support.effort import thorough
 from tests.support.paths import ROOT
 from tests.support.rig.networks import needs_root, new_namespace
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
     import pytest
 
-skip_where_pyshark_cannot_be()
 pytestmark = needs_pyshark
 
 EXAMPLES = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "pyshark.md").read_text(), re.DOTALL)

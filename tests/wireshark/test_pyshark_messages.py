@@ -17,7 +17,7 @@ from tests.support.build import scenarios
 from tests.support.build.packets import Address, Connection, capture
 from tests.support.build.tls_captures import sealed
 from tests.support.captures import truth
-from tests.support.drive.pysharks import heartbeat, needs_pyshark, prepared_once, skip_where_pyshark_cannot_be
+from tests.support.drive.pysharks import heartbeat, needs_pyshark, prepared_once
 from tests.support.drive.wireshark import Arrivals, our_record, write
 from tests.support.effort import thorough
 from tests.support.paths import PCAPS
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from raft_dissect.values import Packet
     from raft_dissect.wireshark import ShownMessage
 
-skip_where_pyshark_cannot_be()
 pytestmark = needs_pyshark
 
 IN_ORDER = {"tcp.reassemble_out_of_order": "TRUE"}

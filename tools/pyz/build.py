@@ -1,4 +1,4 @@
-"""Build raft-dissect.pyz: the uncompiled program and prometheus-client in one file, for any Python from 3.10 on."""
+"""Build raft-dissect.pyz: the uncompiled program and prometheus-client in one file, for Python 3.15 or later."""
 
 from __future__ import annotations
 

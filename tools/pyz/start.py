@@ -10,10 +10,11 @@ import io
 import os
 import sys
 import zipfile
+from contextlib import suppress
 from importlib.machinery import ModuleSpec, SourceFileLoader
 from importlib.util import spec_from_file_location
 
-OLDEST_PYTHON = (3, 10)
+OLDEST_PYTHON = (3, 15)
 
 
 class Archive:
@@ -75,8 +76,16 @@ class Loader(SourceFileLoader):
         """Cache nothing: root should neither leave files behind nor run code from a cache."""
 
 
+def restart_on_supported_python() -> None:
+    """Replace this process if PATH has the required version: `python3` usually remains the distribution's."""
+    python = "python{}.{}".format(*OLDEST_PYTHON)
+    with suppress(OSError):
+        os.execvp(python, [python] + ["-I"] * sys.flags.isolated + sys.argv)
+
+
 def main() -> int:
     if sys.version_info < OLDEST_PYTHON:
+        restart_on_supported_python()
         problem = "requires Python {}.{} or later, but this is {}.{}".format(*(OLDEST_PYTHON + sys.version_info[:2]))
         if "--nagios" in sys.argv:
             print("RAFT UNKNOWN - " + problem)

@@ -53,7 +53,7 @@ class MetricsView(View):
         except ImportError as error:
             if error.name is None or error.name.partition(".")[0] != "prometheus_client":
                 raise
-            line = f"requires the prometheus-client package: {install_command('prometheus-client>=0.20')}"
+            line = f"requires the prometheus-client package: {install_command('prometheus-client>=0.27')}"
             raise MetricsError(line) from error
         self.recorder: Callable[[], RecorderState | None] = lambda: None
         """The `record` command replaces this attribute to add its own metrics."""

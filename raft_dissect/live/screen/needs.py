@@ -22,7 +22,7 @@ _DUMB = ("", "dumb", "unknown")
 def what_is_missing(environment: Mapping[str, str] = os.environ) -> str | None:
     """Return a message that describes an unmet requirement of the full-screen view; None if all are met."""
     if not _has_textual():
-        return f"--screen requires the textual package: {install_command('textual>=8')}"
+        return f"--screen requires the textual package: {install_command('textual>=8.2')}"
     if not (sys.stdout.isatty() and sys.stderr.isatty()):
         return "--screen requires a terminal on standard output and standard error; omit it for line output"
     if not sys.stdin.isatty() and not _has_keyboard():

@@ -24,7 +24,7 @@ def require_pyarrow() -> None:
     try:
         import_module("pyarrow")
     except ImportError as error:
-        raise ImportError(f"Arrow and Parquet require pyarrow: {install_command('pyarrow>=16')}") from error
+        raise ImportError(f"Arrow and Parquet require pyarrow: {install_command('pyarrow>=27')}") from error
 
 
 class Records(Iterator[dict[str, Any]]):

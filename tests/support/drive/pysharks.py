@@ -6,7 +6,6 @@ import gc
 import os
 import shutil
 import socket
-import sys
 import threading
 from contextlib import suppress
 from functools import cache
@@ -24,12 +23,6 @@ from tests.support.drive.wireshark import write
 needs_pyshark = pytest.mark.skipif(
     find_spec("pyshark") is None or shutil.which("tshark") is None, reason="pyshark or tshark is not installed"
 )
-
-
-def skip_where_pyshark_cannot_be() -> None:
-    """Skip a module on a Python for which the extra does not install pyshark. This is not a failure in CI."""
-    if sys.version_info >= (3, 14):
-        pytest.skip("pyshark 0.6, its last release, was made for Python up to 3.13", allow_module_level=True)
 
 
 prepared_once = cache(pyshark_setup._prepare)

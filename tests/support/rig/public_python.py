@@ -10,22 +10,16 @@ import sys
 
 import pytest
 
-OLDEST = (3, 10)
-"""The oldest Python that the package supports. Its modules are also available there, uncompiled."""
 NOBODY = pwd.getpwnam("nobody")
 
 
 def public_python() -> str | None:
-    """A Python that an ordinary user can run, preferably the same version as this one; None if there is none."""
-    script = (
-        f"import os, sys; os.setuid({NOBODY.pw_uid}); print(os.access(os.__file__, os.R_OK), *sys.version_info[:2])"
-    )
-    names = (f"python3.{sys.version_info.minor}", "python3")
-    for python in (sys.executable, *(shutil.which(name, path="/usr/bin:/usr/local/bin") for name in names)):
-        if python is not None:
-            found = subprocess.run([python, "-c", script], capture_output=True, text=True, check=False).stdout.split()
-            if found[:1] == ["True"] and tuple(map(int, found[1:])) >= OLDEST:
-                return python
+    """A Python of this version that an ordinary user can run; None if there is none."""
+    script = f"import os; os.setuid({NOBODY.pw_uid}); print(os.access(os.__file__, os.R_OK))"
+    installed = shutil.which(f"python3.{sys.version_info.minor}", path="/usr/bin:/usr/local/bin")
+    for python in filter(None, (sys.executable, os.path.realpath(sys.executable), installed)):
+        if subprocess.run([python, "-c", script], capture_output=True, text=True, check=False).stdout == "True\n":
+            return python
     return None
 
 
