@@ -8,6 +8,7 @@ import pwd
 import shlex
 import shutil
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -248,6 +249,16 @@ def test_an_unreadable_program_is_reported_in_advance(public: Path) -> None:
     assert kind == "UnavailableError"
     assert message.endswith("user nobody cannot read the program after root is dropped")
     assert message.startswith(str(public))
+
+
+def test_the_lazy_imports_of_the_standard_library_are_done_before_root_is_dropped() -> None:
+    """Python may be readable only by root, and pathlib imports `glob` on first use."""
+    script = (
+        "import pathlib, sys; from raft_dissect.capture.interfaces.privileges import drop_privileges;"
+        "drop_privileges('nobody', is_loaded=True); sys.path.clear(); print(*pathlib.Path('/').glob('pro[c]'))"
+    )
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=False)
+    assert done.stdout == "/proc\n", done.stderr
 
 
 @needs_public_python

@@ -6,7 +6,10 @@ import ctypes
 import os
 import pwd
 import struct
+import sys
+from contextlib import suppress
 from functools import partial
+from importlib import import_module
 from typing import NamedTuple
 
 from raft_dissect.capture.errors import UnavailableError
@@ -44,6 +47,7 @@ def drop_privileges(user: str | None = None, *, is_loaded: bool = False) -> Proc
         return None
     identity = wanted_identity(user) if os.geteuid() == 0 else None
     if identity is not None:
+        _import_deferred()
         _become(identity)
     _lose_capabilities()
     if identity is not None:
@@ -66,6 +70,19 @@ def wanted_identity(user: str | None) -> ProcessIdentity:
         name = user or os.environ.get("SUDO_UID", _NOBODY)
         raise UnavailableError(name, "no such user to run as") from error
     return ProcessIdentity(entry.pw_name, entry.pw_uid, entry.pw_gid)
+
+
+def _import_deferred() -> None:
+    """Import the modules that `lazy import` statements have deferred, as the standard library does for `Path.glob`.
+
+    Python's files may be readable only by root.
+    """
+    tried: set[str] = set()
+    while names := sys.lazy_modules - tried:  # each import can defer others
+        tried |= names
+        for name in sorted(names):
+            with suppress(ImportError):  # the set also names the attributes of `lazy from` statements
+                import_module(name)
 
 
 def _become(identity: ProcessIdentity) -> None:
