@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import io
 import os
-from typing import Any, Protocol, runtime_checkable
+from typing import Any, Protocol, TypeIs
 
 
-@runtime_checkable
 class BinaryFile(Protocol):
     """An open binary file, such as the result of `open(path, "rb")` or `gzip.open(path)`, or a `BytesIO`."""
 
     def read(self, size: int, /) -> bytes | None:
         """Return up to `size` bytes."""
+
+
+def is_binary_file(item: object) -> TypeIs[BinaryFile]:
+    """Whether an object can be read like a file. A runtime-checkable protocol would import `inspect` on first use."""
+    return hasattr(item, "read")
 
 
 class BorrowedFile:

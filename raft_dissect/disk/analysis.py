@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING
 
-from raft_dissect.capture.borrowed import BinaryFile, BorrowedFile
+from raft_dissect.capture.borrowed import BinaryFile, BorrowedFile, is_binary_file
 from raft_dissect.capture.errors import CaptureError, UnavailableError
 from raft_dissect.diagnosis.findings import SEVERITIES
 from raft_dissect.disk.assessment import Assessment
@@ -51,7 +51,7 @@ def _named(paths: Iterable[str | os.PathLike[str] | BinaryFile]) -> dict[str, Bo
     """Return each distinct path, and each open archive under a name of its own."""
     sources: dict[str, BorrowedFile | None] = {}
     for number, path in enumerate(paths, 1):
-        if isinstance(path, BinaryFile):
+        if is_binary_file(path):
             archive = BorrowedFile(path)
             sources[f"{archive.name} {number}" if archive.name in sources else archive.name] = archive
         else:

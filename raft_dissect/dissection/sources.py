@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable
 from itertools import chain
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Protocol, TypeIs, runtime_checkable
 
 from raft_dissect.capture import open_capture
-from raft_dissect.capture.borrowed import BinaryFile
+from raft_dissect.capture.borrowed import BinaryFile, is_binary_file
 from raft_dissect.values import (
     CaptureProblem,
     Packet,
@@ -48,9 +48,9 @@ def open_source(source: Source, follow: bool) -> PacketSource | Iterable[Packet 
     Raises CaptureError for an unreadable file, ValueError for an empty source, and TypeError for a text file or any
     other kind of source.
     """
-    if isinstance(source, PacketSource):
+    if _is_packet_source(source):
         return source
-    if isinstance(source, (str, bytes, bytearray, os.PathLike, BinaryFile)):
+    if isinstance(source, (str, bytes, bytearray, os.PathLike)) or is_binary_file(source):
         return open_capture([_file(source)], follow=follow)
     items = iter(source)
     first = next(items, None)
@@ -61,10 +61,14 @@ def open_source(source: Source, follow: bool) -> PacketSource | Iterable[Packet 
     return open_capture([_file(item) for item in (first, *items) if not isinstance(item, Packet)], follow=follow)
 
 
+def _is_packet_source(source: Source) -> TypeIs[PacketSource]:
+    return hasattr(source, "blocks") and hasattr(source, "close")  # `isinstance` would import `inspect`
+
+
 def _file(item: object) -> str | BinaryFile:
     if isinstance(item, (str, os.PathLike)):
         return os.fsdecode(item)
-    if isinstance(item, BinaryFile):
+    if is_binary_file(item):
         return item
     advice = "; wrap the bytes of a capture in io.BytesIO" if isinstance(item, (bytes, bytearray)) else ""
     raise TypeError(f"expected a path, a binary file or a raft_dissect.Packet, not {type(item).__name__}{advice}")

@@ -24,6 +24,7 @@ HEAVY = {
     "multiprocessing",
     "pyshark",
     "dataclasses",
+    "inspect",
     "statistics",
     "http",
     "importlib.metadata",
