@@ -7,7 +7,7 @@ import re
 import stat
 import sys
 from contextlib import contextmanager, suppress
-from typing import IO, TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, Generic, TypeVar
 
 from raft_dissect.capture.formats import HEAD_SIZE, reader_class
 from raft_dissect.commands.exits import usage
@@ -85,24 +85,17 @@ def _via_temporary(path: str) -> Iterator[TextIO]:
         with open(target, "w", encoding="utf-8", newline="") as file:  # a device, or no temporary file is possible
             yield file
         return
-    from tempfile import NamedTemporaryFile  # imported lazily: start-up time
+    from tempfile import mkstemp  # imported lazily: start-up time
 
-    new: IO[str] = NamedTemporaryFile(  # noqa: SIM115 - closed below, before the rename
-        "w",
-        encoding="utf-8",
-        newline="",
-        dir=os.path.dirname(target),
-        prefix=f".{name}.",
-        delete=False,
-    )
+    descriptor, temporary = mkstemp(dir=folder, prefix=f".{name}.")
     try:
-        with new:
-            yield new  # type: ignore[misc]  # the wrapper behaves like a TextIO
-        os.chmod(new.name, _mode() if status is None else stat.S_IMODE(status.st_mode))
-        os.replace(new.name, target)
+        with open(descriptor, "w", encoding="utf-8", newline="") as file:
+            yield file
+        os.chmod(temporary, _mode() if status is None else stat.S_IMODE(status.st_mode))
+        os.replace(temporary, target)
     except BaseException:
         with suppress(OSError):
-            os.unlink(new.name)
+            os.unlink(temporary)
         raise
 
 
