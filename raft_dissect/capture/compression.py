@@ -15,8 +15,6 @@ if TYPE_CHECKING:
     import zlib
     from collections.abc import Callable
 
-    import zstandard
-
     from raft_dissect.capture.stream import PeekableStream, Readable
 
     _Loaded = tuple[Callable[[], "_Decompressor"], type[Exception]]
@@ -27,8 +25,8 @@ _INPUT_SIZE = 16 * 1024
 
 _XZ_MEMORY = 256 * 1024 * 1024
 """Memory limit in bytes for an xz dictionary. `xz -9` needs 65 MiB."""
-_ZSTD_WINDOW = 128 * 1024 * 1024
-"""Maximum zstd window in bytes: enough for `zstd --ultra -22` and for the default of `--long`."""
+_ZSTD_WINDOW_BITS = 27
+"""The maximum zstd window is 128 MiB: enough for `zstd --ultra -22` and for the default of `--long`."""
 _MEMORY_ERRORS = ("Memory usage limit", "too much memory")
 """The error messages with which xz and zstd report an exceeded memory limit; neither has a dedicated exception."""
 
@@ -56,7 +54,7 @@ class MissingPackageError(Exception):
 
 
 class _Decompressor(Protocol):
-    """Decompresses one member of a file, like the classes of `bz2`, `lzma` and `lz4`."""
+    """Decompresses one member of a file, like the classes of `bz2`, `lzma`, `compression.zstd` and `lz4`."""
 
     @property
     def eof(self) -> bool: ...
@@ -88,7 +86,10 @@ def detect_compression(head: bytes) -> Compression | None:
     return next((known for known in _COMPRESSIONS if head.startswith(known.magic)), None)
 
 
-_REQUIREMENTS = {"zstd": "zstandard>=0.22", "lz4": "lz4>=4.4.5"}
+def _missing_support(name: str) -> str:
+    if name == "lz4":
+        return f"requires another package: {install_command('lz4>=4.4.5')}"
+    return f"this Python was built without {name}; decompress the file with `{name} -d` first"
 
 
 class DecompressedStream:
@@ -105,8 +106,7 @@ class DecompressedStream:
         try:
             self._new_decompressor, self._error = compression.load()
         except ImportError as error:
-            advice = f"requires another package: {install_command(_REQUIREMENTS[self._name])}"
-            raise MissingPackageError(f"it is {self._name}-compressed and {advice}") from error
+            raise MissingPackageError(f"it is {self._name}-compressed and {_missing_support(self._name)}") from error
         self._decompressor = self._new_decompressor()
         self._bytes_in = 0
 
@@ -187,53 +187,6 @@ class _GzipDecompressor:
         return output
 
 
-class _ZstdDecompressor:
-    """`zstandard` with the interface of `bz2`. It buffers up to 32 MiB of output.
-
-    The library has no output limit, so it is fed in small pieces: 1024 bytes can hold 256 blocks of 128 KiB.
-    """
-
-    def __init__(self, member: zstandard.ZstdDecompressionObj) -> None:
-        self._member = member
-        self._input = b""
-        self._output = b""
-        self._returned = 0
-
-    @property
-    def eof(self) -> bool:
-        return self._member.eof and not self._output
-
-    @property
-    def needs_input(self) -> bool:
-        return not self._input and not self._output
-
-    @property
-    def unused_data(self) -> bytes:
-        return self._member.unused_data + self._input
-
-    def decompress(self, data: bytes, max_length: int) -> bytes:
-        self._input += data
-        if not self._output:
-            self._output = self._decompress_input(max_length)
-            self._returned = 0
-        piece = self._output[self._returned : self._returned + max_length]
-        self._returned += len(piece)
-        if self._returned == len(self._output):
-            self._output = b""
-        return piece
-
-    def _decompress_input(self, wanted: int) -> bytes:
-        position = 0
-        size = 0
-        pieces: list[bytes] = []
-        while position < len(self._input) and size < wanted and not self._member.eof:
-            pieces.append(self._member.decompress(self._input[position : position + 1024]))
-            position += 1024
-            size += len(pieces[-1])
-        self._input = self._input[position:]
-        return b"".join(pieces)
-
-
 def _gzip() -> _Loaded:
     import zlib
 
@@ -259,12 +212,10 @@ def _lz4() -> _Loaded:
 
 
 def _zstd() -> _Loaded:
-    import zstandard
+    from compression import zstd
 
-    def decompressor() -> _Decompressor:
-        return _ZstdDecompressor(zstandard.ZstdDecompressor(max_window_size=_ZSTD_WINDOW).decompressobj())
-
-    return decompressor, zstandard.ZstdError
+    options: dict[int, int] = {zstd.DecompressionParameter.window_log_max: _ZSTD_WINDOW_BITS}
+    return lambda: zstd.ZstdDecompressor(options=options), zstd.ZstdError
 
 
 _COMPRESSIONS = (

@@ -8,10 +8,10 @@ import struct
 import sys
 import tracemalloc
 import zlib
+from compression import zstd
 from typing import TYPE_CHECKING
 
 import pytest
-import zstandard
 
 from raft_dissect.capture import CaptureError, open_capture
 from raft_dissect.values import CaptureProblem, Packet
@@ -171,31 +171,32 @@ def test_an_xz_file_that_wants_4_gib_of_memory_is_refused(tmp_path: Path) -> Non
 
 def test_zstd_windows_are_read_up_to_128_mib_and_refused_with_advice_beyond(tmp_path: Path) -> None:
     for bits in (27, 28):
-        parameters = zstandard.ZstdCompressionParameters(window_log=bits, hash_log=6, chain_log=6)
-        stream = zstandard.ZstdCompressor(compression_params=parameters).compressobj()
+        stream = zstd.ZstdCompressor(options={zstd.CompressionParameter.window_log: bits})
         (tmp_path / str(bits)).write_bytes(stream.compress(pcap(packet(1))) + stream.flush())
     assert read(tmp_path / "27") == [packet(1)]
     with pytest.raises(CaptureError, match=r"memory limit; decompress the file with `zstd -d` first$"):
         read(tmp_path / "28")
 
 
-@pytest.mark.parametrize(("package", "extra"), [("zstandard", "zstd"), ("lz4", "lz4")])
-def test_a_missing_package_is_named_with_the_command_that_installs_it(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, package: str, extra: str
+@pytest.mark.parametrize(
+    ("name", "package", "advice"), [("lz4", "lz4", "pip install 'lz4>="), ("zstd", "compression", "`zstd -d`")]
+)
+def test_a_missing_decompressor_is_named_with_a_remedy(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, package: str, advice: str
 ) -> None:
     path = tmp_path / "capture"
-    path.write_bytes(COMPRESS[extra](pcap(packet(1))))
+    path.write_bytes(COMPRESS[name](pcap(packet(1))))
     monkeypatch.setitem(sys.modules, package, None)
     monkeypatch.setitem(sys.modules, f"{package}.frame", None)
     with pytest.raises(CaptureError) as caught:
         read(path)
-    assert f"pip install '{package}>=" in str(caught.value)
+    assert advice in str(caught.value)
 
 
 def test_importing_loads_no_decompressor() -> None:
     script = (
         "import sys, raft_dissect.capture\n"
-        "heavy = {'gzip', 'bz2', 'lzma', 'zstandard', 'lz4', 'scapy', 'asyncio'}\n"
+        "heavy = {'gzip', 'bz2', 'lzma', 'compression.zstd', 'lz4', 'scapy', 'asyncio'}\n"
         "print(sorted(heavy & set(sys.modules)))\n"
     )
     assert run_python(script) == "[]"

@@ -9,6 +9,7 @@ import re
 import sqlite3
 import ssl
 import tarfile
+from compression import zstd
 from contextlib import closing
 from functools import cache
 from itertools import islice
@@ -17,7 +18,6 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, get_args
 
 import lz4.frame
-import zstandard
 
 from raft_dissect import wire
 from raft_dissect.capture import open_capture
@@ -84,7 +84,7 @@ def capture_files() -> Iterator[bytes]:
     for path in PCAPS.glob("*.pcapng"):
         start = path.read_bytes()[:1500]
         yield start
-        for compress in (gzip.compress, bz2.compress, lzma.compress, lz4.frame.compress, zstandard.compress):
+        for compress in (gzip.compress, bz2.compress, lzma.compress, lz4.frame.compress, zstd.compress):
             yield compress(start)
 
 

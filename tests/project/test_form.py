@@ -45,7 +45,7 @@ def test_the_requested_build_is_running() -> None:
 
 
 def test_modules_that_are_not_compiled_are_named() -> None:
-    machine_code, source = "zstandard.backend_c", "raft_dissect.form"
+    machine_code, source = "lz4.frame._frame", "raft_dissect.form"
     assert [is_compiled(name) for name in (machine_code, source)] == [True, False]
     assert describe([machine_code]) == "compiled"
     assert describe([source, "json"]) == "uncompiled"

@@ -111,12 +111,12 @@ def test_it_installs_the_wireshark_dissector(pyz: Path, tmp_path: Path) -> None:
 
 
 def test_the_hint_for_a_missing_package_creates_a_new_environment(pyz: Path, tmp_path: Path) -> None:
-    capture = tmp_path / "capture.zst"
-    capture.write_bytes(b"\x28\xb5\x2f\xfd" + bytes(100))
+    capture = tmp_path / "capture.lz4"
+    capture.write_bytes(b"\x04\x22\x4d\x18" + bytes(100))
     python = Path(sys.base_prefix, "bin", "python3")
     done = subprocess.run([python, "-S", pyz, "report", capture], capture_output=True, text=True, env={}, check=False)
     again = shlex.join(["raft-venv/bin/python", "-S", str(pyz), "report", str(capture)])
-    assert done.stderr.endswith(f"-m venv raft-venv && raft-venv/bin/pip install 'zstandard>=0.22' && {again}\n")
+    assert done.stderr.endswith(f"-m venv raft-venv && raft-venv/bin/pip install 'lz4>=4.4.5' && {again}\n")
 
 
 @needs_root

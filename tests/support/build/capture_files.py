@@ -11,10 +11,9 @@ import random
 import struct
 import subprocess
 import sys
+from compression import zstd
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
-
-import zstandard
 
 from raft_dissect.capture import open_capture
 from raft_dissect.values import CaptureProblem, Packet, TlsSecrets
@@ -136,7 +135,7 @@ COMPRESS: dict[str, Callable[[bytes], bytes]] = {
     "gzip": gzip.compress,
     "xz": lzma.compress,
     "bzip2": partial(bz2.compress, compresslevel=1),  # blocks of 100 kB, so that truncation leaves complete ones
-    "zstd": zstandard.ZstdCompressor(write_checksum=True).compress,
+    "zstd": lambda data: zstd.compress(data, options={zstd.CompressionParameter.checksum_flag: 1}),
     "lz4": LZ4,
 }
 
