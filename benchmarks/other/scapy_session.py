@@ -2,9 +2,9 @@
 
 import sys
 
-from scapy.packet import Packet
 from scapy.sendrecv import sniff
 from scapy.sessions import TCPSession
+lazy from scapy.packet import Packet
 
 import raft_dissect
 from raft_dissect.layers import RaftMessage

@@ -68,7 +68,7 @@ class Overlay:
 
         `sorted` would need 80 bytes per piece, for millions of pieces.
         """
-        runs = map(range, [0, *self._runs], [*self._runs, len(self._starts)])
+        runs = map(range, [0, *self._runs], [*self._runs, len(self._starts)], strict=False)
         order, end = array("I"), -1
         for piece in merge(*runs, key=self._starts.__getitem__):
             start, size = self._starts[piece], self._sizes[piece]

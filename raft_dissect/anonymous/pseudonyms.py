@@ -144,7 +144,7 @@ def _packed(family: int, text: bytes) -> bytes:
     """Parse an IP address to its packed form; empty if the text is not one."""
     try:
         return socket.inet_pton(family, text.decode("ascii"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return b""
 
 

@@ -89,5 +89,5 @@ def _position(file: BinaryFile) -> int | None:
     inner = getattr(file, "fileobj", file)  # a GzipFile claims to be seekable even on a pipe
     try:
         return int(file.tell()) if inner.seekable() else None  # type: ignore[attr-defined, union-attr]  # both methods are optional
-    except (AttributeError, OSError, ValueError):
+    except AttributeError, OSError, ValueError:
         return None

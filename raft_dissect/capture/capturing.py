@@ -10,8 +10,7 @@ from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Generator, Iterator, Sequence
-
-    from typing_extensions import Self
+    from typing import Self
 
     from raft_dissect.capture.interfaces.names import InterfaceNames
     from raft_dissect.capture.shutdown import Shutdown
@@ -117,7 +116,7 @@ class Capturing(ABC):
         self.close()
 
     @abstractmethod
-    def _all_items(self) -> Generator[LiveItem, None, None]: ...
+    def _all_items(self) -> Generator[LiveItem]: ...
 
     @abstractmethod
     def _counted(self) -> list[SourceStatistics]: ...

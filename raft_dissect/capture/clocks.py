@@ -127,7 +127,7 @@ def _compare(files: Sequence[_File]) -> list[ClockDifference]:
     return found
 
 
-def corrected(items: Iterator[Item], file: int, clock: ClockDifference) -> Generator[Item, None, None]:
+def corrected(items: Iterator[Item], file: int, clock: ClockDifference) -> Generator[Item]:
     """Yield the items of a file with corrected times, and one `clocks_differ` problem for each skewed clock."""
     if file == clock.place.file:
         which = "ahead of" if clock.ahead_ns > 0 else "behind"

@@ -95,7 +95,7 @@ def _json_records(text: str) -> Sequence[Record]:
         document = json.loads(text)
     except json.JSONDecodeError as error:
         raise ValueError(f"line {error.lineno}, column {error.colno}: malformed JSON ({error.msg})") from None
-    except (RecursionError, ValueError):
+    except RecursionError, ValueError:
         raise ValueError(_EXPECTED) from None
     if isinstance(document, dict):
         document = document.get("metadata")  # the envelope of the REST API

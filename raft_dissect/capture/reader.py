@@ -17,8 +17,7 @@ from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator, Sequence
-
-    from typing_extensions import Self
+    from typing import Self
 
     from raft_dissect.capture.borrowed import BinaryFile
     from raft_dissect.capture.records import Item
@@ -118,7 +117,7 @@ class Capture:
         """Yield packet blocks, TLS secrets and process events. A block is valid until the next item is requested."""
         return self._items
 
-    def _merged(self) -> Generator[Item, None, None]:
+    def _merged(self) -> Generator[Item]:
         from raft_dissect.capture.clocks import clock_differences, corrected  # imported lazily: rarely needed
 
         self.clocks = clock_differences(self._sources)
@@ -147,7 +146,7 @@ class Capture:
         self.close()
 
 
-def _one_by_one(items: Iterator[Item]) -> Generator[Packet | CaptureProblem, None, None]:
+def _one_by_one(items: Iterator[Item]) -> Generator[Packet | CaptureProblem]:
     for item in items:
         if isinstance(item, PacketBlock):
             yield from item
@@ -155,9 +154,7 @@ def _one_by_one(items: Iterator[Item]) -> Generator[Packet | CaptureProblem, Non
             yield item
 
 
-def _merge(
-    sources: Sequence[CaptureFile], all_items: Sequence[Generator[Item, None, None]]
-) -> Generator[Item, None, None]:
+def _merge(sources: Sequence[CaptureFile], all_items: Sequence[Generator[Item]]) -> Generator[Item]:
     """Merge the items of all sources by time, preserving the order within each source."""
     no_item: Item | None = None
     turns = [

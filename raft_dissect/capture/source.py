@@ -53,7 +53,7 @@ def is_pipe(path: str | os.PathLike[str]) -> bool:
     """Whether a path can be read only once: `-`, a FIFO, a process substitution or a terminal. It is not opened."""
     try:
         mode = stat.S_IFIFO if path == STANDARD_INPUT else os.stat(path).st_mode
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False  # opening it reports the error
     return not (stat.S_ISREG(mode) or stat.S_ISDIR(mode))
 
@@ -106,7 +106,7 @@ class CaptureFile:
         if self._opened:
             self._opened.stop_following()
 
-    def items(self, piece: int = _CHUNK_SIZE) -> Generator[Item, None, None]:
+    def items(self, piece: int = _CHUNK_SIZE) -> Generator[Item]:
         """Yield the file's items, and close it. A block is valid until the next item is requested.
 
         `piece` is the number of bytes read at a time.
@@ -114,7 +114,7 @@ class CaptureFile:
         with closing(self._items(piece)) as items:
             yield from in_order(items, self.path)
 
-    def _items(self, piece: int) -> Generator[Item, None, None]:
+    def _items(self, piece: int) -> Generator[Item]:
         try:
             opened = self._opened = self._opened or _OpenFile(self.origin, follow=self._follow)
         except CaptureError as error:
@@ -184,7 +184,7 @@ class _OpenFile:
         """Return the Raft ports in the file's header. Nothing must have been read yet."""
         try:
             return recorded_ports(self.content.peek) if self.reader_class is PcapngReader else frozenset()
-        except (CompressionError, OSError):
+        except CompressionError, OSError:
             return frozenset()  # the error is reported later, when the file is read
 
     def stop_following(self) -> None:
@@ -264,7 +264,7 @@ def _first_time(opened: _OpenFile) -> int:
                 if isinstance(item, (ProcessEvent, TimePassed)):
                     return item.time_ns
                 return item.columns.times[item.begin] if isinstance(item, PacketBlock) else BEFORE_ALL_TIMES
-    except (CompressionError, OSError):
+    except CompressionError, OSError:
         # The error is reported later, when the file is read.
         return BEFORE_ALL_TIMES
     return BEFORE_ALL_TIMES

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from concurrent.futures import Future, ProcessPoolExecutor
 
     Check = Callable[[str], Checked]
-    Results = Generator[tuple[int, Checked], None, None]
+    Results = Generator[tuple[int, Checked]]
 
 _KILLED = Checked(problem=Problem("internal", "its worker process died repeatedly; it may have run out of memory"))
 _CONNECT_SECONDS = 10

@@ -227,7 +227,7 @@ def _patterns() -> list[tuple[str, re.Pattern[str]]]:
 def _pattern(template: str) -> re.Pattern[str]:
     literals, kinds = _PART.split(template)[::2], _PART.findall(template)
     groups = [r"(\d{1,6})" if kind == "count" else "(.*)" for kind in kinds]
-    return re.compile("".join(map(str.__add__, map(re.escape, literals), (*groups, ""))), re.DOTALL)
+    return re.compile("".join(map(str.__add__, map(re.escape, literals), (*groups, ""), strict=False)), re.DOTALL)
 
 
 def _filled(template: str, parts: tuple[str, ...], normal: str) -> str:

@@ -94,7 +94,7 @@ class _NormalForm:
             self._blanks.append(blank)
 
     def text(self) -> str:
-        text = "".join(map(str.__add__, self._blanks, self._tokens)).strip(" ;")
+        text = "".join(map(str.__add__, self._blanks, self._tokens, strict=False)).strip(" ;")
         return text if len(text) <= MAX_NORMAL else f"{text[: MAX_NORMAL - 3]}..."
 
     def _folds(self, token: str) -> bool:

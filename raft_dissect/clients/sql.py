@@ -91,18 +91,17 @@ _LETTER = r"[^\x00-\x23\x25-\x2f\x3a-\x40\x5b-\x5e\x60\x7b-\x7f\xab\u2018-\u201f
 Typographic quotes are excluded even though SQLite accepts them, because they enclose text that was meant as a string.
 """
 _LETTER_OR_COLON = _LETTER.replace(r"\x3a", r"\x3b")
-# Only single characters are repeated: a repeated group takes memory for each iteration, and Python 3.10 has no
-# possessive quantifiers. `_token_end` therefore continues a token after a doubled quote.
+# A doubled quote continues a token. The repeats are possessive, because otherwise each iteration would take memory.
 _TOKEN = re.compile(
     rf"""[ \t\n\f\r]*(?:
-        (?P<string>[xX]?'[^']*'?)
+        (?P<string>[xX]?(?:'[^']*'?)++)
         |(?P<number>0[xX][\da-fA-F_]+|(?:\d[\d_]*(?:\.[\d_]*)?|\.\d[\d_]*)(?:[eE][+-]?\d+)?)(?!{_LETTER}|\.)
         |(?P<parameter>\?\d*|[:@$\#]{_LETTER_OR_COLON}+(?!{_LETTER_OR_COLON}|\())
         |(?P<word>(?![\d$]){_LETTER}+)
         |(?P<comment>--[^\n]*|/\*.*?(?:\*/|\Z))
         |(?P<operator>->>?|\|\||<[<=>]|>[>=]|[=!]=|[-+*/%&|~<>=(),;]|\.(?!\d))
-        |(?P<quoted>"[^"]*"?)
-        |(?P<bracketed>`[^`]*`?|\[[^\]]*\])
+        |(?P<quoted>(?:"[^"]*"?)++)
+        |(?P<bracketed>(?:`[^`]*`?)++|\[[^\]]*\])
         |(?P<illegal>[^ \t\n\f\r])
     )""",
     re.VERBOSE | re.DOTALL | re.ASCII,
@@ -153,7 +152,7 @@ def tokenize(text: str) -> Iterator[Token]:
     position = 0
     while found := _TOKEN.match(text, position):
         form = found.lastgroup or ""
-        start, position = found.start(form), _token_end(found)
+        start, position = found.start(form), found.end()
         if form == "comment":
             yield Token(TokenKind.COMMENT, start, position)
             continue
@@ -179,16 +178,6 @@ def mask_literals(text: str) -> str:
             position = found.end()
     masked.write(text[position:])
     return masked.getvalue()
-
-
-def _token_end(found: re.Match[str]) -> int:
-    """Return the offset after a token. Inside quotes, a doubled quote character is an escaped quote."""
-    text, end = found.string, found.end()
-    quote = text[end - 1]
-    if quote in "'\"`" and found.lastgroup != "comment":
-        while text.startswith(quote, end):
-            end = text.find(quote, end + 1) + 1 or len(text)
-    return end
 
 
 def _symbol(found: re.Match[str]) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from operator import itemgetter
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 from raft_dissect.clients.follower import Clients
 from raft_dissect.clients.locks import Locks
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 _ANSWERED_NS = 2_000_000_000
 """Delay after which every stream has been processed up to a given time: twice the engine's reordering timeout."""
 _ASKED_NS = 2 * _ANSWERED_NS
-T = TypeVar("T")
 MAX_WAITING = 100_000
 """Maximum buffered items. Beyond this limit, the oldest are released early."""
 MAX_WAITING_BYTES = 8 << 20
@@ -89,7 +88,7 @@ def _size(statement: Statement) -> int:
     return size
 
 
-class _InOrder(Generic[T]):
+class _InOrder[T]:
     """Releases items sorted by packet position. Items with the same position keep their order.
 
     Items are sorted on release, which is cheaper than a heap because they are nearly sorted already.

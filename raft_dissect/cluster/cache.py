@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from raft_dissect.cluster.servers.registry import Servers
 
-K = TypeVar("K")
-F = TypeVar("F")
 
-
-class FactCache(Generic[K, F]):
+class FactCache[K, F]:
     """The versioned facts from the previous poll. Renaming a server invalidates all cached facts."""
 
     def __init__(self, servers: Servers) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol
 
 from raft_dissect.cluster.servers.addresses import configured_key, keys_of, port_of
 from raft_dissect.cluster.servers.answers import partners, same_candidate
@@ -67,10 +67,7 @@ def feed_batch(listener: Listener, batch: MessageBatch, row: int = 0) -> None:
     listener.feed_rows(batch, row, batch.rows)
 
 
-L = TypeVar("L", bound=Listener)
-
-
-class _Cluster(Generic[L]):
+class _Cluster[L: Listener]:
     """A group of servers that are known to communicate with each other."""
 
     __slots__ = ("analysis", "full", "into", "log", "number", "parts", "size")
@@ -99,7 +96,7 @@ class _Cluster(Generic[L]):
         return self if self.into is None else self.into.root
 
 
-class Clusters(Generic[L]):
+class Clusters[L: Listener]:
     """Routes the events of the stream engine to one listener per cluster.
 
     Servers that exchange messages belong to the same cluster. A server is identified by its listening address.

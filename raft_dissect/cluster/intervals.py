@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from itertools import accumulate
 from operator import attrgetter
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -18,11 +18,10 @@ class _Placed(Protocol):
     def place(self) -> Place: ...
 
 
-F = TypeVar("F", bound=_Placed)
 _place_of = attrgetter("place")
 
 
-def between(facts: Sequence[F], first: Place, last: Place) -> Sequence[F]:
+def between[F: _Placed](facts: Sequence[F], first: Place, last: Place) -> Sequence[F]:
     """Return the facts from `first` to `last`, inclusive. `facts` must be sorted by place."""
     return facts[bisect_left(facts, first, key=_place_of) : bisect_right(facts, last, key=_place_of)]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import re
-from datetime import timedelta, timezone, tzinfo
+from datetime import UTC, timedelta, timezone, tzinfo
 
 from raft_dissect.values.selection import KINDS
 
@@ -80,7 +80,7 @@ def count(text: str) -> int:
 def zone(text: str) -> tzinfo:
     """Parse a time zone name or a UTC offset."""
     if text.upper() in ("UTC", "Z"):
-        return timezone.utc
+        return UTC
     if found := re.fullmatch(_OFFSET, text.upper()):
         offset = timedelta(hours=int(found[2]), minutes=int(found[3] or 0))
         if offset < timedelta(days=1):
@@ -89,5 +89,5 @@ def zone(text: str) -> tzinfo:
 
     try:
         return zoneinfo.ZoneInfo(text)
-    except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
+    except zoneinfo.ZoneInfoNotFoundError, ValueError, OSError:
         raise argparse.ArgumentTypeError(f"unknown time zone: {text}") from None

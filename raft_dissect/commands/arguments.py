@@ -6,7 +6,7 @@ import argparse
 import os
 import stat
 from contextlib import suppress
-from datetime import timezone
+from datetime import UTC
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -150,7 +150,7 @@ def add_reading(command: argparse.ArgumentParser, *, decrypts: bool = True) -> N
     command.add_argument(
         "--tz",
         type=argument_types.zone,
-        default=timezone.utc,
+        default=UTC,
         metavar="ZONE",
         help="time zone for input and output, such as Europe/Rome or +01:00 (default: UTC)",
     )

@@ -7,7 +7,7 @@ import re
 import stat
 import sys
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 from raft_dissect.capture.formats import HEAD_SIZE, reader_class
 from raft_dissect.commands.exits import usage
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
     from raft_dissect.report.times import Clock
 
-R = TypeVar("R")
 
 _HEAD_BYTES = 4096
 """Leading bytes that are read to recognize a file written by this program."""
@@ -36,7 +35,7 @@ _OURS = rb"""(?sx)
 """Matches the start of our HTML, trace, SARIF and JUnit files. CSV files are recognized by their header."""
 
 
-class Output(Generic[R]):
+class Output[R]:
     def __init__(self, writer: Callable[[R, Clock, TextIO], None], path: str | None, shows_all: bool = False) -> None:
         self.writer = writer
         self.path = path

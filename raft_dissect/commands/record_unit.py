@@ -9,7 +9,7 @@ import shutil
 import site
 import stat
 import sys
-from datetime import timezone
+from datetime import UTC
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -54,7 +54,7 @@ def _service_options(options: argparse.Namespace) -> Iterator[str]:
         "--process": options.process or (),
         "--port": [options.port and ",".join(map(str, options.port))],
         "--layout": [options.layout],
-        "--tz": [None if options.tz is timezone.utc else str(options.tz).removeprefix("UTC")],
+        "--tz": [None if options.tz is UTC else str(options.tz).removeprefix("UTC")],
         "--name": [f"{server}={name}" for server, name in options.name],
         "--members": [options.members and os.path.abspath(options.members)],
         "--metrics": [options.metrics],

@@ -110,7 +110,7 @@ class Databases:
             return latest
         for part_index, part in (*self._open.pop(command.tx_id, ()), (index, command)):
             if part.pages:
-                pages = map(partial(self._pool.share, part.filename), part.page_numbers, part.pages)
+                pages = map(partial(self._pool.share, part.filename), part.page_numbers, part.pages, strict=False)
                 self._databases[part.filename].put(part_index, zip(part.page_numbers, pages, strict=True))
         return True
 

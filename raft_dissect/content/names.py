@@ -175,7 +175,7 @@ def _newest_row(tree: Btree) -> int | None:
         if tree.kind == LEAF_INDEX and len(tree):
             *_, row = values(tree.newest().record)
             return row if isinstance(row, int) else None
-    except (MalformedError, ValueError):
+    except MalformedError, ValueError:
         pass
     return None
 

@@ -14,12 +14,10 @@ from raft_dissect.wire.configuration import text_of
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Sequence
-    from typing import TypeVar
 
     from raft_dissect.values import Message
 
-    T = TypeVar("T")
-    Reader = Generator[int, bytes, T]
+    type Reader[T] = Generator[int, bytes, T]
 
 MAX_BUFFERED = 1 << 20
 """Maximum size in bytes of a payload or entry that is buffered in full. Larger ones are streamed."""

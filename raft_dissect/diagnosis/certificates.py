@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.handshakes import handshake_failures, outsider
@@ -101,7 +101,7 @@ def _invalid(handshake: AbortedHandshake) -> tuple[ServerName, str] | None:
 
 
 def _date(seconds: int) -> str:
-    return f"{datetime.fromtimestamp(0, timezone.utc) + timedelta(seconds=seconds):%Y-%m-%d %H:%M} UTC"
+    return f"{datetime.fromtimestamp(0, UTC) + timedelta(seconds=seconds):%Y-%m-%d %H:%M} UTC"
 
 
 def _impact(names: Sequence[ServerName], facts: ClusterFacts) -> str:

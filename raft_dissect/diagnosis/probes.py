@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.health import follows, health
@@ -377,7 +377,7 @@ def _invalid_certificates(view: HostView) -> Iterator[Finding]:
 
 def _date(seconds: int | None) -> str:
     try:
-        return f"{datetime.fromtimestamp(0, timezone.utc) + timedelta(seconds=seconds or 0):%Y-%m-%d at %H:%M} UTC"
+        return f"{datetime.fromtimestamp(0, UTC) + timedelta(seconds=seconds or 0):%Y-%m-%d at %H:%M} UTC"
     except OverflowError:  # from a damaged capture
         return "an unknown date"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from itertools import pairwise
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.capture.detection.member_lists import LXD_DATABASE
 from raft_dissect.disk import snapshots
@@ -31,7 +31,6 @@ class Unreadable(NamedTuple):
 
 Content = Segment | Meta | Data | Metadata | MemberFile | Unreadable | None
 """None stands for a file that matters only by its existence."""
-_T = TypeVar("_T")
 
 
 class Configuration(NamedTuple):
@@ -49,7 +48,7 @@ class Directory(NamedTuple):
     is_in_use: bool = False
     """Whether a server is running on it. Its files can then be half-written."""
 
-    def having(self, type_: type[_T]) -> dict[str, _T]:
+    def having[T](self, type_: type[T]) -> dict[str, T]:
         """The files with one type of content, sorted by name."""
         return {name: content for name in sorted(self.files) if isinstance(content := self.files[name], type_)}
 

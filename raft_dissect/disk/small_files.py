@@ -79,7 +79,7 @@ def read_yaml(name: str, file: IO[bytes], size: int) -> MemberFile:
     try:
         records = flat_yaml.load("- " + textwrap.indent(text, "  ").lstrip() if name == INFO else text)
         members = tuple(_member({key.lower(): value for key, value in record.items()}) for record in records)
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         raise UnsupportedError("cannot be parsed as go-dqlite writes it (Address, ID and Role)") from None
     return MemberFile(own=members[0]) if name == INFO else MemberFile(members)
 

@@ -261,7 +261,7 @@ def _read_file(folder: str, name: str, *, verifies: bool = True) -> Content:
     try:
         with _opened(path, 1 << 16 if verifies else 512) as file:
             return _parse(name, file, os.fstat(file.fileno()).st_size, verifies=verifies)
-    except (PermissionError, FileNotFoundError):
+    except PermissionError, FileNotFoundError:
         raise
     except OSError as error:
         return Unreadable(f"cannot be read ({error.strerror})")
@@ -305,7 +305,7 @@ def _archived_files(
             stream.finish()
     except (CompressionError, MissingPackageError) as error:
         raise CaptureError(path, f"cannot read the archive: {error}") from None
-    except (tarfile.TarError, ValueError, IndexError, OverflowError, RecursionError):  # tarfile raises all of these
+    except tarfile.TarError, ValueError, IndexError, OverflowError, RecursionError:  # tarfile raises all of these
         problem = "the archive is truncated or damaged" if has_header else f"not a tar archive; {_EXPECTED}"
         raise CaptureError(path, problem) from None
 

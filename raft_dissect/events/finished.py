@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-F = TypeVar("F")
 _MAX_OUTDATED = 64
 """The number of outdated facts of each kind that may accumulate before they are purged."""
 
@@ -19,7 +18,7 @@ class EmittedFacts:
         self._facts: dict[object, dict[int, object]] = {}
         self._windows: dict[object, Sequence[object]] = {}
 
-    def pending(self, kind: object, facts: Sequence[F]) -> list[F]:
+    def pending[F](self, kind: object, facts: Sequence[F]) -> list[F]:
         """Return the facts that may still have events to emit. `facts` must be all current facts of this kind."""
         emitted = self._facts.setdefault(kind, {})
         if len(emitted) > _MAX_OUTDATED + 2 * len(facts):
@@ -27,7 +26,7 @@ class EmittedFacts:
             emitted = self._facts[kind] = {key: fact for key, fact in emitted.items() if key in given}
         return [fact for fact in facts if id(fact) not in emitted]
 
-    def appended(self, kind: object, facts: Sequence[F]) -> Sequence[F]:
+    def appended[F](self, kind: object, facts: Sequence[F]) -> Sequence[F]:
         """Return the facts that a sliding window has gained since the previous call; all if it changed otherwise."""
         previous, self._windows[kind] = self._windows.get(kind, ()), facts
         overlap = previous[previous.index(facts[0]) :] if facts and facts[0] in previous else ()

@@ -6,7 +6,7 @@ for each member and outage. A verdict stays open until it has ended, or until it
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.health import are_back
 from raft_dissect.cluster.state.observable import is_blind
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     _Key = tuple[str, ServerName | None]
     """The kind of a finding or `_MISSING`, and the member; None for a finding about the whole cluster."""
 
-V = TypeVar("V")
 _MISSING = "server_missing"
 _NS_PER_FACT = SECOND_NS // 10
 """Each fact adds this much time between diagnoses, because their cost grows with the length of the history."""
@@ -274,7 +273,7 @@ def _may_replace(finding: Finding, emitted: Finding, facts: ClusterFacts) -> boo
     return not names or not names.isdisjoint(finding.servers)
 
 
-def _rekeyed(verdicts: dict[_Key, V], facts: ClusterFacts) -> dict[_Key, V]:
+def _rekeyed[V](verdicts: dict[_Key, V], facts: ClusterFacts) -> dict[_Key, V]:
     return {(kind, name and _member(name, facts)): value for (kind, name), value in verdicts.items()}
 
 

@@ -55,7 +55,7 @@ class InspectedCapture(Capturing):
     def interface_statistics(self) -> list[InterfaceStatistics]:
         return self._inner.interface_statistics()
 
-    def _all_items(self) -> Generator[LiveItem, None, None]:
+    def _all_items(self) -> Generator[LiveItem]:
         facts = self._first
         for item in self._inner.blocks():
             self.frame = self._inner.frame
@@ -89,7 +89,7 @@ class IdleCapture(Capturing):
     def stop(self) -> None:
         self._is_stopped = True
 
-    def _all_items(self) -> Generator[LiveItem, None, None]:
+    def _all_items(self) -> Generator[LiveItem]:
         while not self._is_stopped:
             yield TimePassed(time.time_ns())
             time.sleep(_IDLE_SECONDS)

@@ -16,7 +16,7 @@ import time
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
 from threading import Lock, Thread
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from raft_dissect.host.path_mtu import failing_mtu
 from raft_dissect.util.addresses import canonical, is_literal, is_place, split
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from raft_dissect.values import Member
     from raft_dissect.values.host import ProbeOutcome
 
-_Result = TypeVar("_Result")
 
 STEP_SECONDS = 4.0
 """The timeout of the connection, and of the handshake. Linux repeats a SYN after 1 and 3 s, and gives up ARP at 3 s."""
@@ -137,9 +136,9 @@ def probe(members: Sequence[Member], seconds: float = STEP_SECONDS, api: Api | N
     )
 
 
-def _in_parallel(function: Callable[[str], _Result], keys: Sequence[str], seconds: float) -> dict[str, _Result]:
+def _in_parallel[R](function: Callable[[str], R], keys: Sequence[str], seconds: float) -> dict[str, R]:
     """Return the results that are ready in time. The threads are daemons, because a lookup cannot be interrupted."""
-    results: dict[str, _Result] = {}
+    results: dict[str, R] = {}
 
     def run(key: str) -> None:
         results[key] = function(key)
@@ -158,7 +157,7 @@ def _look_up(name: str) -> tuple[str, ...] | None:
         found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
     except socket.gaierror:
         return ()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return tuple(dict.fromkeys(canonical(str(address[0])) for *_, address in found))[:_MAX_ADDRESSES]
 
@@ -246,7 +245,7 @@ def _certificate_before_alert(connection: ssl.SSLSocket) -> bytes:
 
     In TLS 1.2 a server that requires a client certificate aborts the handshake, and `getpeercert` then raises an error.
     """
-    session = connection._sslobj  # type: ignore[attr-defined]  # the chain is public only from Python 3.13
+    session = connection._sslobj  # type: ignore[attr-defined]  # the public method requires a session
     chain = session and session.get_unverified_chain()  # a connection that was reset at once has no session
     return ssl.PEM_cert_to_DER_cert(chain[0].public_bytes()) if chain else b""
 

@@ -229,6 +229,6 @@ def aio_fault(settings: Path = Path("/proc/sys/fs")) -> AioFault | None:
         used, limit = (int((settings / name).read_text()) for name in ("aio-nr", "aio-max-nr"))
     except FileNotFoundError:
         return "unsupported" if (settings / "file-max").exists() else None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return "exhausted" if used >= limit else None

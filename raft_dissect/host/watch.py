@@ -32,8 +32,7 @@ from raft_dissect.util.addresses import port_number
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-
-    from typing_extensions import Self
+    from typing import Self
 
     from raft_dissect.capture.detection.servers import LocalServer
     from raft_dissect.host.inspection import Target

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from scapy.compat import bytes_encode
 from scapy.fields import ConditionalField, EnumField, Field, FlagsField, PacketListField
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 _FORMATS = {1: "<B", 2: "<H", 4: "<I", 8: "<Q"}
 INTEGER_NAMES = {1: "Byte", 2: "LEShort", 4: "LEInt", 8: "LELong"}
 """Scapy's names for little-endian integers, by size in bytes."""
-F = TypeVar("F")
 _SHOWN = 32
 """Maximum bytes of entry or snapshot data that show() prints."""
 MAX_ELEMENTS = 1 << 16
@@ -44,7 +43,7 @@ class _Absent:
 ABSENT = _Absent()
 
 
-def named(base: type[F], name: str) -> type[F]:
+def named[F](base: type[F], name: str) -> type[F]:
     """Return a subclass that differs only in its name, because ls() shows nothing else of a field's type."""
     return type(name, (base,), {"__slots__": []})
 

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.util.bounded import put
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-_Key = TypeVar("_Key")
 
 INITIAL_TTLS = (64, 128, 255)
 """A packet that still has one of these passed no router, so its source MAC address is its sender's."""
@@ -62,7 +61,7 @@ class Deliveries:
         return bool(resets) and is_from_router and {*resets}.isdisjoint(self._others.get(host, ()))
 
 
-def _add(known: dict[_Key, tuple[Delivery, ...]], key: _Key, delivery: Delivery) -> None:
+def _add[K](known: dict[K, tuple[Delivery, ...]], key: K, delivery: Delivery) -> None:
     earlier = known.get(key, ())
     if delivery not in earlier:
         put(known, key, (*earlier[1 - _MAX_DELIVERIES :], delivery), _MAX_SOURCES)

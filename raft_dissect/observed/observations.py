@@ -51,7 +51,7 @@ _KEEP_ALIVE_NS = 17_000_000_000
 _BRIEF_NS = 200_000_000
 """A server that closes a connection within this time may be a proxy whose backend is not running."""
 _address_text = lru_cache(maxsize=1024)(str)
-"""The routes to a listening address share one string. `sys.intern` would never free it on Python 3.12."""
+"""The routes to a listening address share one string."""
 
 EvidenceKind = Literal[
     "sent",

@@ -203,7 +203,7 @@ def entries_of(folder: Path) -> list[Path]:
     """Return the sorted entries of a folder; none if it is missing or is not a folder. Raises OSError."""
     try:
         return sorted(folder.iterdir())
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
 
 
@@ -211,7 +211,7 @@ def read_json(path: Path) -> object:
     """Return the value in a JSON file; None if the file is missing, unreadable or damaged."""
     try:
         return json.loads(path.read_bytes()) if path.is_file() else None  # opening a FIFO would block
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return None
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import asdict, dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from types import UnionType
 from typing import TYPE_CHECKING, Any, TypedDict, Union, get_args, get_origin, get_type_hints
 
@@ -85,7 +85,7 @@ def read_manifest(bundle: Path) -> Manifest | None:
     try:
         manifest = Manifest(**values)
         parse_time(manifest.opened)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
     is_valid = all(_has_type(value, _TYPES[key]) for key, value in values.items())
     return manifest if is_valid and manifest.format == FORMAT else None
@@ -128,7 +128,7 @@ def finding_record(finding: Finding, time_ns: int | None, names: ServerNames) ->
 
 def time_text(time_ns: int) -> str:
     """Format a time according to RFC 3339."""
-    return datetime.fromtimestamp(time_ns // SECOND_NS, timezone.utc).strftime(_TIME)
+    return datetime.fromtimestamp(time_ns // SECOND_NS, UTC).strftime(_TIME)
 
 
 def time_in_name(time_ns: int) -> str:
@@ -138,4 +138,4 @@ def time_in_name(time_ns: int) -> str:
 
 def parse_time(text: str) -> int:
     """Parse a time into nanoseconds since the epoch. Raises ValueError."""
-    return int(datetime.strptime(text, _TIME).replace(tzinfo=timezone.utc).timestamp()) * SECOND_NS
+    return int(datetime.strptime(text, _TIME).replace(tzinfo=UTC).timestamp()) * SECOND_NS

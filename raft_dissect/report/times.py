@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from raft_dissect.util.units import SECOND_NS
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 class Clock:
     """Formats nanoseconds since the Unix epoch in one time zone. The most recently formatted second is cached."""
 
-    def __init__(self, zone: tzinfo = timezone.utc, clock_ns: Callable[[int], int] = int) -> None:
+    def __init__(self, zone: tzinfo = UTC, clock_ns: Callable[[int], int] = int) -> None:
         """`clock_ns` maps the analysis's monotonic time to the capture's timestamps, in case the clock was set back."""
         self.nanoseconds = clock_ns
         self._zone = zone
@@ -50,5 +50,5 @@ class Clock:
             self._moment = datetime.fromtimestamp(second, self._zone)
             text = self._moment.isoformat()
             self._time_of_day = text[11:19]
-            self._iso = (text[:19], "Z" if self._zone is timezone.utc else text[19:])
+            self._iso = (text[:19], "Z" if self._zone is UTC else text[19:])
         return clock_ns

@@ -102,7 +102,7 @@ class JoinedCapture(Capturing):
         self._reader.close()
         self._interfaces.close()
 
-    def _all_items(self) -> Generator[LiveItem, None, None]:
+    def _all_items(self) -> Generator[LiveItem]:
         now_ns = released_ns = 0
         for item in self._interfaces.blocks():
             if self.when_untraced is not None and self._reader.is_over:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple, get_args
 
@@ -104,9 +104,9 @@ def _in_zone(text: str, suffix: str | None, zone: tzinfo) -> datetime:
     """Parse a date and time in the time zone named by `suffix` (as raft-dissect prints it), or else in `zone`."""
     moment = datetime.fromisoformat(text)
     if suffix in ("Z", "UTC"):
-        return moment.replace(tzinfo=timezone.utc)
+        return moment.replace(tzinfo=UTC)
     if suffix is not None and suffix[0] in "+-":
-        return datetime.fromisoformat(f"{text}{suffix[:3]}:{suffix[-2:]}")  # Python 3.10 requires the colon
+        return datetime.fromisoformat(text + suffix)
     moment = moment.replace(tzinfo=zone)
     if suffix is not None and suffix != moment.tzname():
         raise ValueError(f"invalid time: {suffix} does not match the time zone {moment.tzname()}; set it with --tz")

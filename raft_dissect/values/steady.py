@@ -66,7 +66,7 @@ class Template:
         self.has_entries = pattern.has_entries
         words = _unpack_words(header[:_ROOM].ljust(_ROOM, b"\0"))
         self.same0, self.same1, self.same2, self.same3, self.same4 = pattern.same
-        self.word0, self.word1, self.word2, self.word3, self.word4 = map(and_, words, pattern.meaningful)
+        self.word0, self.word1, self.word2, self.word3, self.word4 = map(and_, words, pattern.meaningful, strict=False)
 
     def fits(self, batch: MessageBatch, row: int) -> bool:
         """Whether a row of a batch differs from the template's message only in fields that may vary."""

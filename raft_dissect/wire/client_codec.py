@@ -80,7 +80,7 @@ def _decode(*, is_request: bool, type_: int, schema: int, body: bytes) -> Fields
         fields: Fields = {}
         try:
             end = _read(form.fields, body, 0, fields)
-        except (ValueError, IndexError, struct.error):
+        except ValueError, IndexError, struct.error:
             continue
         if end == len(body):
             return fields
@@ -96,7 +96,7 @@ def decode_cut(is_request: bool, type_: int, schema: int, body: bytes) -> Fields
     for field in form.fields if form is not None else ():
         try:
             at = _read((field,), body, at, fields)
-        except (ValueError, IndexError, struct.error):
+        except ValueError, IndexError, struct.error:
             if field.kind == "text" and at < len(body):
                 fields[field.name] = body[at:].rstrip(b"\0").decode("utf-8", _ERRORS)
             break
@@ -111,7 +111,7 @@ def decode_start(type_: int, schema: int, body: bytes, n_fields: int) -> Fields:
     fields: Fields = {}
     try:
         _read(next(form for form in _FORMS[True, type_] if form.schema == schema).fields[:n_fields], body, 0, fields)
-    except (KeyError, StopIteration, ValueError, struct.error):
+    except KeyError, StopIteration, ValueError, struct.error:
         raise MalformedError(f"invalid start for a request of type {type_} and schema {schema}") from None
     return fields
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import NamedTuple
 
 ALERTS = {
@@ -78,7 +78,7 @@ def certificate_validity(certificate: bytes) -> Validity | None:
     """Return the validity period of a DER-encoded certificate; None if it is unreadable."""
     try:
         return _validity(certificate)
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return None
 
 
@@ -89,7 +89,7 @@ def certificate_issuer(certificate: bytes) -> bytes | None:
     """
     try:
         issuer, _, subject, key = _fields(certificate, 4)
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return None
     return issuer + key if issuer == subject else issuer
 
@@ -121,4 +121,4 @@ def _time(der: bytes) -> int:
     text = _element(der)[0].decode("ascii")
     if der[0] == _UTC_TIME:
         text = ("19" if text >= "50" else "20") + text
-    return int(datetime.strptime(text, "%Y%m%d%H%M%SZ").replace(tzinfo=timezone.utc).timestamp())
+    return int(datetime.strptime(text, "%Y%m%d%H%M%SZ").replace(tzinfo=UTC).timestamp())

@@ -82,7 +82,9 @@ def test_blocks_that_wireshark_numbers_shift_the_frame_numbers(tmp_path: Path) -
     custom = [block(number, struct.pack("<I", 32473) + b"anything") for number in (0xBAD, 0x40000BAD)]
     first, *others = (enhanced(bytes(60), ticks) for ticks in range(1, 5))
     path = tmp_path / "mixed.pcapng"
-    path.write_bytes(section() + interface() + first + b"".join(map(bytes.__add__, [journal, *custom], others)))
+    path.write_bytes(
+        section() + interface() + first + b"".join(map(bytes.__add__, [journal, *custom], others, strict=False))
+    )
     ours = our_rows(read(path))
     assert [row[0] for row in ours] == [1, 3, 5, 7]
     assert ours == [row for row in tshark_rows(path) if row[0] % 2]

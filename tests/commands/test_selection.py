@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from datetime import timezone
+from datetime import UTC
 from functools import cache
 from itertools import pairwise
 from typing import Any
@@ -260,22 +260,22 @@ BEGIN = 1795402025 * SECOND
 @pytest.mark.parametrize(
     ("text", "zone", "expected"),
     [
-        ("0", timezone.utc, BEGIN),
-        ("3.5", timezone.utc, BEGIN + 3 * SECOND + SECOND // 2),
-        ("1795402025000000001", timezone.utc, BEGIN + 1),
+        ("0", UTC, BEGIN),
+        ("3.5", UTC, BEGIN + 3 * SECOND + SECOND // 2),
+        ("1795402025000000001", UTC, BEGIN + 1),
         ("2026-11-23 02:47:05 UTC", ZoneInfo("Asia/Tokyo"), BEGIN),
         ("2026-11-23 03:47:05 CET", ZoneInfo("Europe/Rome"), BEGIN),
-        ("1795402025", timezone.utc, BEGIN),
-        ("1795402025.000000001", timezone.utc, BEGIN + 1),
-        ("1795402025.5", timezone.utc, BEGIN + SECOND // 2),
-        ("02:47", timezone.utc, BEGIN - 5 * SECOND),
-        ("2:47:05", timezone.utc, BEGIN),
-        ("02:47:05.123456789", timezone.utc, BEGIN + 123456789),
-        ("00:00:00", timezone.utc, BEGIN - (2 * 3600 + 47 * 60 + 5) * SECOND),
-        ("2026-11-23T02:47:05", timezone.utc, BEGIN),
-        ("2026-11-23 02:47:05.000000007", timezone.utc, BEGIN + 7),
+        ("1795402025", UTC, BEGIN),
+        ("1795402025.000000001", UTC, BEGIN + 1),
+        ("1795402025.5", UTC, BEGIN + SECOND // 2),
+        ("02:47", UTC, BEGIN - 5 * SECOND),
+        ("2:47:05", UTC, BEGIN),
+        ("02:47:05.123456789", UTC, BEGIN + 123456789),
+        ("00:00:00", UTC, BEGIN - (2 * 3600 + 47 * 60 + 5) * SECOND),
+        ("2026-11-23T02:47:05", UTC, BEGIN),
+        ("2026-11-23 02:47:05.000000007", UTC, BEGIN + 7),
         ("2026-11-23T02:47:05Z", ZoneInfo("Asia/Tokyo"), BEGIN),
-        ("2026-11-23T04:47:05+02:00", timezone.utc, BEGIN),
+        ("2026-11-23T04:47:05+02:00", UTC, BEGIN),
         ("2026-11-23T11:47:05", ZoneInfo("Asia/Tokyo"), BEGIN),
         ("11:47:05", ZoneInfo("Asia/Tokyo"), BEGIN),
     ],
@@ -307,7 +307,7 @@ HOUR = 3600 * SECOND
     ids=["past midnight", "before midnight", "in a long capture", "before a short one", "in a pipe"],
 )
 def test_a_time_of_day_is_the_first_one_in_the_capture(text: str, begin: int, last: int | None, expected: int) -> None:
-    assert Moment(text, timezone.utc, lambda: last).nanoseconds(begin) == expected
+    assert Moment(text, UTC, lambda: last).nanoseconds(begin) == expected
 
 
 @pytest.mark.parametrize(
@@ -315,9 +315,9 @@ def test_a_time_of_day_is_the_first_one_in_the_capture(text: str, begin: int, la
 )
 def test_an_invalid_time_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match=r"invalid time|month"):
-        Moment(text, timezone.utc)
+        Moment(text, UTC)
 
 
 @pytest.mark.parametrize("offset", ["+01:30", "+0130"])
 def test_an_offset_may_be_written_with_or_without_a_colon(offset: str) -> None:
-    assert Moment(f"1970-01-02T01:30:00{offset}", timezone.utc).nanoseconds(0) == 86_400 * 10**9
+    assert Moment(f"1970-01-02T01:30:00{offset}", UTC).nanoseconds(0) == 86_400 * 10**9

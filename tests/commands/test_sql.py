@@ -115,9 +115,16 @@ def test_transaction_control_and_unknown_statements_are_listed_after_the_queries
     by_time = [group["statement"] for group in json.loads(run("sql", "--top", "--limit", "0", "--json", LXD).out)]
     assert by_time[0] == "BEGIN"
     queries = [sql for sql in by_time if sql not in ("BEGIN", "COMMIT", "ROLLBACK", None)]
-    assert all(map(str.endswith, lines[2:5], queries))
+    assert all(map(str.endswith, lines[2:5], queries, strict=False))
     assert lines[5:split] == [f"  and {len(queries) - 3} others; --limit 0 shows all"]
-    assert all(map(str.endswith, lines[split + 2 : split + 5], ("BEGIN", "COMMIT", "(prepared before the capture)")))
+    assert all(
+        map(
+            str.endswith,
+            lines[split + 2 : split + 5],
+            ("BEGIN", "COMMIT", "(prepared before the capture)"),
+            strict=False,
+        )
+    )
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from tests.drills.situations import SITUATIONS
 from tests.drills.truth import Surroundings
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 
     from tests.support.rig.network import Addressing
 
-_Card = TypeVar("_Card")
 
 PRODUCTS = ("go-tls", "go-clear", "lxd", "incus")
 _PRODUCT_DECK = ("go-tls",) * 5 + ("go-clear",) * 2 + ("lxd",) * 2 + ("incus",)
@@ -284,7 +283,7 @@ def _draw_situation(seed: int, name: str, product: str | None, has_incus: bool) 
     )
 
 
-def _deal(deck: Sequence[_Card], seed: int) -> _Card:
+def _deal[Card](deck: Sequence[Card], seed: int) -> Card:
     """Draw without replacement, so that any run of consecutive seeds has the proportions of the deck."""
     round_, position = divmod(seed - 1, len(deck))
     return random.Random(f"{deck} {round_}").sample(deck, len(deck))[position]

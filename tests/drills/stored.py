@@ -4,10 +4,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from tests.drills.commands import diagnose, resolving
-from tests.drills.scene import Output
 from tests.drills.truth import Truth
 from tests.drills.views import extract
 from tests.support.paths import TEST_DATA
+lazy from tests.drills.scene import Output
 
 
 def diagnosed(seed: int | str, name: str) -> Output:

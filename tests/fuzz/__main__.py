@@ -18,7 +18,7 @@ import resource
 import signal
 import subprocess
 import sys
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
@@ -80,7 +80,7 @@ def fuzz(name: str, cpu_seconds: float, folder: Path, *, sanitized: bool) -> tup
         interrupted = True
     log = log_path.read_text(errors="replace")
     row = LedgerRow(
-        ended=datetime.now(timezone.utc).isoformat(timespec="seconds"),
+        ended=datetime.now(UTC).isoformat(timespec="seconds"),
         target=name,
         build=build,
         cpu_seconds=round(usage.ru_utime + usage.ru_stime, 1),

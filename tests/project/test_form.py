@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import os
 import random
 import re
@@ -50,6 +51,13 @@ def test_modules_that_are_not_compiled_are_named() -> None:
     assert describe([machine_code]) == "compiled"
     assert describe([source, "json"]) == "uncompiled"
     assert describe([machine_code, source, "json"]) == "compiled except raft_dissect.form, json"
+
+
+def test_compiled_modules_use_only_syntax_that_cython_understands() -> None:
+    """Cython takes `except A, B:` for `except A as B:`. List a failing module under ruff's per-file-target-version."""
+    for name in module_names():
+        path = Path(raft_dissect.__file__).parents[1] / f"{name.replace('.', '/')}.py"
+        ast.parse(path.read_text(), path, feature_version=(3, 11))
 
 
 def test_every_module_with_c_types_is_installed_with_its_source() -> None:

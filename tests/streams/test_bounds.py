@@ -169,7 +169,7 @@ def test_connections_that_are_reset_immediately_are_evicted_like_others(monkeypa
 
 
 def test_addresses_from_packets_are_not_interned() -> None:
-    """Python 3.12 never frees an interned string, and every version grows its table of them by megabytes at a time."""
+    """Python grows its table of interned strings by megabytes at a time."""
     under_test = Engine([9001])
     connection = Connection(Address("10.8.7.6", 1000))
     frames = (*connection.opening(), connection.data(0, STREAM.data))

@@ -14,7 +14,7 @@ from __future__ import annotations
 import re
 import sys
 from collections import Counter
-from contextlib import redirect_stdout
+from contextlib import chdir, redirect_stdout
 from functools import cache
 from io import BytesIO, TextIOWrapper
 from itertools import groupby, islice
@@ -41,7 +41,7 @@ from raft_dissect.wireshark.generate import EXPERTS, filters
 from tests.support.build.mutants import MUTANTS, WITHOUT
 from tests.support.build.transformations import begun_midway
 from tests.support.captures import CLEAR, packets
-from tests.support.paths import ROOT, chdir
+from tests.support.paths import ROOT
 from tools.manual.limits import limit_rows
 from tools.manual.man_page import PAGE, man_page
 

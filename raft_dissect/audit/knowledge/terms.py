@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from raft_dissect.util.bounded import put_highest
 
 if TYPE_CHECKING:
     from raft_dissect.values import Place
 
-V = TypeVar("V")
 _MAX_RECORDS = 1024
 """Clusters of up to five servers stay below this with the usual limit of 256 terms."""
 _MIN_TERMS = 8
 
 
-def evict_terms(known: dict[int, V], servers: int) -> int:
+def evict_terms[V](known: dict[int, V], servers: int) -> int:
     """Evict the lowest terms of a large cluster, whose terms each hold a record per server.
 
     Return the highest evicted term; -1 if there is none. `known` must be sorted by term.

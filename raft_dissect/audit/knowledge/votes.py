@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from raft_dissect.audit.knowledge.terms import evict_terms
 from raft_dissect.util.bounded import of_term, put
@@ -14,8 +14,6 @@ if TYPE_CHECKING:
     from raft_dissect.audit.step import Step
     from raft_dissect.values import Place
 
-K = TypeVar("K")
-V = TypeVar("V")
 _MAX_CANDIDATES = 256
 """Maximum number of rounds, and of voters, to retain per term."""
 _MAX_PER_ROUND = 128
@@ -205,7 +203,7 @@ class Votes:
         """Whether the requests or grants of this term may have been evicted."""
         return term <= self._forgotten
 
-    def _of_term(self, known: dict[int, dict[K, V]], term: int) -> dict[K, V]:
+    def _of_term[K, V](self, known: dict[int, dict[K, V]], term: int) -> dict[K, V]:
         servers = 0
         for round_ in next(reversed(self._rounds.values()), _NO_ROUNDS).values():
             if len(round_.requests) > servers:

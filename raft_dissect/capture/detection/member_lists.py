@@ -60,7 +60,7 @@ def own_port(root: str, directory: PurePosixPath) -> int | None:
         found = re.search(
             rb"(?m)^Address: .*:([0-9]{1,5})\W*$", _read_regular_file(f"{root}{directory}/info.yaml", MAX_BYTES)
         )
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return int(found[1]) if found else None
 

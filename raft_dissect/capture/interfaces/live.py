@@ -130,7 +130,7 @@ class LiveCapture(Capturing):
             source.close()
         self._devices.close()
 
-    def _all_items(self) -> Generator[PacketBlock | CaptureProblem | TimePassed, None, None]:
+    def _all_items(self) -> Generator[PacketBlock | CaptureProblem | TimePassed]:
         quiet_since = time.monotonic()
         while not self.shutdown.is_requested and not all(source.is_over for source in self._sources):
             yield from self._problems()
@@ -154,7 +154,7 @@ class LiveCapture(Capturing):
                 self._drops.add(discarded(source.name, file, count, self._read_ns, self._counted_ns))
         yield from self._drops.due(NEVER_NS, self.frame)
 
-    def _in_order(self, block: PacketBlock) -> Generator[PacketBlock | CaptureProblem, None, None]:
+    def _in_order(self, block: PacketBlock) -> Generator[PacketBlock | CaptureProblem]:
         """Yield a block, preceded by the reports of any drops that start before the block ends."""
         self._read_ns = block.columns.times[block.end - 1]
         if self._batching is not None:
@@ -162,7 +162,7 @@ class LiveCapture(Capturing):
         yield from self._drops.due(self._read_ns, block.frame - 1)
         yield block
 
-    def _drain(self) -> Generator[PacketBlock | CaptureProblem, None, None]:
+    def _drain(self) -> Generator[PacketBlock | CaptureProblem]:
         """Yield the packets that were captured before the stop, as time permits."""
         for source in self._sources:
             source.stop()
@@ -216,7 +216,7 @@ class LiveCapture(Capturing):
                 for source in self._sources:
                     source.ring.error()
 
-    def _problems(self, *, at_end: bool = False) -> Generator[CaptureProblem, None, None]:
+    def _problems(self, *, at_end: bool = False) -> Generator[CaptureProblem]:
         now = time.monotonic()
         if now >= self._next_update or at_end:
             self._updated, self._next_update = now, now + _UPDATE_SECONDS

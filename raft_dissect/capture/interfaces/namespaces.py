@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
@@ -12,7 +11,6 @@ from raft_dissect.capture.errors import UnavailableError
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-_CLONE_NEWNET = 0x40000000
 _OWN = "/proc/thread-self/ns/net"
 
 
@@ -32,16 +30,10 @@ def network_of(pid: int | None) -> Iterator[None]:
             try:
                 own = stack.enter_context(open(_OWN, "rb"))
                 with open(f"/proc/{pid}/ns/net", "rb") as other:
-                    _enter(other.fileno())
+                    os.setns(other, os.CLONE_NEWNET)
             except OSError as error:
                 hint = " (it needs root, or CAP_SYS_ADMIN)" if isinstance(error, PermissionError) else ""
                 problem = f"cannot enter its network namespace: {error.strerror}{hint}"
                 raise UnavailableError(f"process {pid}", problem) from error
-            stack.callback(_enter, own.fileno())
+            stack.callback(os.setns, own, os.CLONE_NEWNET)
         yield
-
-
-def _enter(descriptor: int) -> None:
-    if ctypes.CDLL(None, use_errno=True).setns(descriptor, _CLONE_NEWNET):  # os.setns needs Python 3.12
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))

@@ -73,7 +73,7 @@ class ProcessCapture(Capturing):
     def _release(self) -> None:
         self._reader.close()
 
-    def _all_items(self) -> Generator[LiveItem, None, None]:
+    def _all_items(self) -> Generator[LiveItem]:
         while not self.shutdown.is_requested and not self._reader.is_over:
             now_ns = time.time_ns() - _LATE_NS
             is_idle = True

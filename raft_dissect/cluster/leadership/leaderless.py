@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from itertools import islice
 from operator import attrgetter, itemgetter
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.facts import Leaderless
 from raft_dissect.cluster.intervals import between
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.leadership.leader_term import LeaderTerm
     from raft_dissect.cluster.leadership.leaders import Leaders
 
-J = TypeVar("J")
 _PAUSES = 16
 """The number of recent pauses per leader that a poll includes."""
 _STARTING_NS = 1_000_000_000
@@ -43,7 +42,7 @@ class _Gap(NamedTuple):
     ended_by: LeaderlessEnd
 
 
-class LeaderlessTimes(Generic[J]):
+class LeaderlessTimes[J]:
     """Finds the gaps between leaderships, and caches them between polls."""
 
     def __init__(self, leaders: Leaders) -> None:

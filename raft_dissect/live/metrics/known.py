@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Hashable, Iterable, Mapping
@@ -23,8 +23,6 @@ GONE_NS = 600_000_000_000
 MAX_SERVERS = 100
 """The maximum number of servers per cluster for which series are exported."""
 MAX_CLUSTERS = 32
-
-K = TypeVar("K", bound="Hashable")
 
 
 class RecorderState(NamedTuple):
@@ -116,7 +114,7 @@ class Waits:
         self._bounds = [bound * 1e9 for bound in bounds]
         self._known: dict[Hashable, tuple[list[Histogram], Cumulated]] = {}
 
-    def cumulated(self, histograms: Iterable[tuple[K, Histogram]]) -> dict[K, Cumulated]:
+    def cumulated[K: Hashable](self, histograms: Iterable[tuple[K, Histogram]]) -> dict[K, Cumulated]:
         """Return the sum of each key's histograms. A server has several histograms if its name has changed."""
         found: defaultdict[K, list[Histogram]] = defaultdict(list)
         for key, histogram in histograms:

@@ -56,7 +56,7 @@ def can_write_blocks(encoding: str | None) -> bool:
     """Whether this encoding has the block characters of sparklines."""
     try:
         _BLOCKS.encode(encoding or "ascii")
-    except (UnicodeEncodeError, LookupError):
+    except UnicodeEncodeError, LookupError:
         return False
     return True
 

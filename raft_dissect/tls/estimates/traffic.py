@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.observed.observations import Observations
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
     from raft_dissect.observed.observations import ObservedConnection, TlsRecord
     from raft_dissect.values import Endpoint, Place
 
-_T = TypeVar("_T")
 MAX_CONNECTIONS = 10_000
 """Maximum TLS connections tracked at once. Above the limit, finished connections are dropped first, then the oldest."""
 MAX_LINKS = 10_000
@@ -156,7 +155,7 @@ def _has_answered_leader(links: list[EncryptedLink]) -> bool:
     return any((host, link.receiver.host) in answered for link in asking for host in link.candidates or [link.sender])
 
 
-def _bound(known: dict[ObservedConnection, _T]) -> None:
+def _bound[T](known: dict[ObservedConnection, T]) -> None:
     if len(known) >= MAX_CONNECTIONS:
         kept = [item for item in known.items() if not item[0].is_over][-MAX_CONNECTIONS // 2 :]
         known.clear()

@@ -13,15 +13,14 @@ from tests.support.paths import PCAPS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
-    from typing import TypeAlias
 
     from raft_dissect.audit import AuditFinding, Reason, Tally, Verdicts
     from raft_dissect.values import Packet
     from tests.support.build.mutations import Transcript, Utterance
 
-    Capture: TypeAlias = str | list[Packet]
+    type Capture = str | list[Packet]
     """The name of a file in `pcaps/`, or packets."""
-    ErrorAt: TypeAlias = tuple[str, str, int]
+    type ErrorAt = tuple[str, str, int]
     """Rule, verdict and frame."""
 
 THREE = "cluster 1 2 3 release canonical-0.18.1\ninclude start-of-three\n"

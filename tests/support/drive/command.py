@@ -13,14 +13,14 @@ import sys
 import termios
 import warnings
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import chdir, suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 from unittest.mock import patch
 
 from raft_dissect.cli import main
 from tests.support.captures import SAMPLE
 from tests.support.effort import EVERY
-from tests.support.paths import PCAPS, ROOT, chdir
+from tests.support.paths import PCAPS, ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

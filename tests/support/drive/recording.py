@@ -5,7 +5,7 @@ from __future__ import annotations
 import gzip
 import json
 import math
-from datetime import timezone
+from datetime import UTC
 from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
@@ -42,7 +42,7 @@ SETTINGS = Settings(
     layout=None,
     names={},
     members=None,
-    zone=timezone.utc,
+    zone=UTC,
 )
 _ETHERNET = 1
 
@@ -77,7 +77,7 @@ class Replayed(Capturing):
     def process_link_type(self) -> int | None:
         return _ETHERNET if self._has_process else None
 
-    def _all_items(self) -> Generator[LiveItem, None, None]:
+    def _all_items(self) -> Generator[LiveItem]:
         columns, interface, process = RingColumns(), self.names.number("eth0", 0), self.names.number("node", 0, 1)
         for item in self._replayed:
             if isinstance(item, Packet):

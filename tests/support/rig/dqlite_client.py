@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     import socket
     from types import TracebackType
-
-    from typing_extensions import Self
+    from typing import Self
 
 VERSION = 1
 ROLES = ("voter", "standby", "spare")

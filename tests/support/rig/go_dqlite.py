@@ -15,8 +15,7 @@ from tests.support.rig.waiting import wait_for
 
 if TYPE_CHECKING:
     from collections.abc import Collection
-
-    from typing_extensions import Self
+    from typing import Self
 
     from tests.support.rig.network import Addressing
 

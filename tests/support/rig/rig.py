@@ -6,7 +6,7 @@ from abc import abstractmethod
 from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 from tests.support.rig.network import Network
 from tests.support.rig.servers import Program
@@ -15,8 +15,7 @@ from tests.support.rig.waiting import TIMEOUT, wait_for
 if TYPE_CHECKING:
     from collections.abc import Collection
     from types import TracebackType
-
-    from typing_extensions import Self
+    from typing import Self
 
     from tests.support.rig.network import Addressing
     from tests.support.rig.servers import Record
@@ -28,10 +27,9 @@ INSTALL_TIMEOUT_MS = 2000
 While libraft 0.15 stores a snapshot, it sends a lagging server the previous one, and then waits for this long for the
 follower to reach the new one.
 """
-AnyProgram = TypeVar("AnyProgram", bound=Program)
 
 
-class Rig(Generic[AnyProgram]):
+class Rig[AnyProgram: Program]:
     """Servers 1, 2, 3 and so on, each in its own namespace, as a context manager that cleans up everything.
 
     `network` exists from the start of the `with` block, so that a capture can start before the first server.

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-Value = TypeVar("Value")
 TIMEOUT = 60.0
 """Timeout in seconds for a cluster to react: many times what it needs on a busy machine."""
 
 
-def wait_for(what: str, ask: Callable[[], Value | None], timeout: float = TIMEOUT) -> Value:
+def wait_for[Value](what: str, ask: Callable[[], Value | None], timeout: float = TIMEOUT) -> Value:
     """Poll `ask` until it returns something other than None or False, and return that.
 
     Raises TimeoutError with a description of what did not happen.

@@ -9,11 +9,10 @@ from tests.support.build.packets import SECOND
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
-    from typing import TypeAlias
 
     from tests.support.build.mutations import Transcript, Utterance
 
-    Mutation: TypeAlias = Callable[[Transcript], Utterance]
+    type Mutation = Callable[[Transcript], Utterance]
 
 _ORDER = {rule.id: number for number, rule in enumerate(RULES)}
 _declared: list[Mutant] = []
