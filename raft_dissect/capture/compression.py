@@ -25,8 +25,8 @@ _INPUT_SIZE = 16 * 1024
 
 _XZ_MEMORY = 256 * 1024 * 1024
 """Memory limit in bytes for an xz dictionary. `xz -9` needs 65 MiB."""
-_ZSTD_WINDOW_BITS = 27
-"""The maximum zstd window is 128 MiB: enough for `zstd --ultra -22` and for the default of `--long`."""
+_ZSTD_WINDOW = 128 * 1024 * 1024
+"""Maximum zstd window in bytes: enough for `zstd --ultra -22` and for the default of `--long`."""
 _MEMORY_ERRORS = ("Memory usage limit", "too much memory")
 """The error messages with which xz and zstd report an exceeded memory limit; neither has a dedicated exception."""
 
@@ -214,7 +214,7 @@ def _lz4() -> _Loaded:
 def _zstd() -> _Loaded:
     from compression import zstd
 
-    options: dict[int, int] = {zstd.DecompressionParameter.window_log_max: _ZSTD_WINDOW_BITS}
+    options: dict[int, int] = {zstd.DecompressionParameter.window_log_max: _ZSTD_WINDOW.bit_length() - 1}
     return lambda: zstd.ZstdDecompressor(options=options), zstd.ZstdError
 
 
