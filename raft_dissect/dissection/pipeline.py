@@ -10,7 +10,7 @@ from raft_dissect.capture.process_records import is_loopback
 from raft_dissect.capture.running_time import Ticks
 from raft_dissect.dissection.client_waits import LongWaits, Waited
 from raft_dissect.dissection.plaintext import Plaintext
-from raft_dissect.dissection.sources import PacketSource, Path, Source, open_source
+from raft_dissect.dissection.sources import Path, Source, is_packet_source, open_source
 from raft_dissect.streams import Engine
 from raft_dissect.streams.wrappers import wrappers
 from raft_dissect.util.addresses import split
@@ -234,7 +234,7 @@ class Dissection:
     def _ticks(self, every_ns: int, *, together: bool) -> Iterator[tuple[MessageBatch, int | None]]:
         engine, source = self._engine, self._items
         beats = Ticks(every_ns) if every_ns else None
-        items: Iterable[Item] = source.blocks() if isinstance(source, PacketSource) else source
+        items: Iterable[Item] = source.blocks() if is_packet_source(source) else source
         if self._period is not None:
             items = self._period.cut(items)
         try:
@@ -261,7 +261,7 @@ class Dissection:
     def close(self) -> None:
         """Close the capture and stop tshark. Iterating to the end does that too."""
         self._plaintext.stop()
-        if isinstance(self._items, PacketSource):
+        if is_packet_source(self._items):
             self._items.close()
 
     def _take(self, item: Item, beats: Ticks | None, every_ns: int) -> Iterator[tuple[MessageBatch, int | None]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable
 from itertools import chain
-from typing import TYPE_CHECKING, Protocol, TypeIs, runtime_checkable
+from typing import TYPE_CHECKING, Protocol, TypeIs
 
 from raft_dissect.capture import open_capture
 from raft_dissect.capture.borrowed import BinaryFile, is_binary_file
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 Path = str | os.PathLike[str]
 
 
-@runtime_checkable
 class PacketSource(Protocol):
     """A source of packet blocks, such as a live capture. A block is valid until the next item is requested."""
 
@@ -48,7 +47,7 @@ def open_source(source: Source, follow: bool) -> PacketSource | Iterable[Packet 
     Raises CaptureError for an unreadable file, ValueError for an empty source, and TypeError for a text file or any
     other kind of source.
     """
-    if _is_packet_source(source):
+    if is_packet_source(source):
         return source
     if isinstance(source, (str, bytes, bytearray, os.PathLike)) or is_binary_file(source):
         return open_capture([_file(source)], follow=follow)
@@ -61,8 +60,9 @@ def open_source(source: Source, follow: bool) -> PacketSource | Iterable[Packet 
     return open_capture([_file(item) for item in (first, *items) if not isinstance(item, Packet)], follow=follow)
 
 
-def _is_packet_source(source: Source) -> TypeIs[PacketSource]:
-    return hasattr(source, "blocks") and hasattr(source, "close")  # `isinstance` would import `inspect`
+def is_packet_source(source: object) -> TypeIs[PacketSource]:
+    """Whether a source yields packet blocks. `isinstance` would import `inspect` on first use."""
+    return hasattr(source, "blocks") and hasattr(source, "close")
 
 
 def _file(item: object) -> str | BinaryFile:
