@@ -17,6 +17,7 @@ import traceback
 from collections import Counter
 from concurrent.futures import ProcessPoolExecutor, as_completed
 from dataclasses import replace
+from multiprocessing import get_context
 from pathlib import Path
 from statistics import median
 from zlib import crc32
@@ -74,7 +75,8 @@ def main() -> int:
     folder.chmod(0o755)
     built_go(SOURCE)
     variations = [name for name in VARIATIONS if getattr(options, name)]
-    with ProcessPoolExecutor(options.jobs) as pool:
+    # A worker of the default fork server would not import this package's `__main__`.
+    with ProcessPoolExecutor(options.jobs, get_context("fork")) as pool:
         jobs = {
             pool.submit(_play, name, product, program, folder, variations): f"{product} {name}"
             for name in options.mixtures or options.only or SCENARIOS
