@@ -29,7 +29,7 @@ _NO_FAULT = Truth([HEALTHY], elsewhere="^(?!.*disk)(healthy|.*(no fault found|ru
 """On a busy machine, a single write of a healthy cluster can be slow. That rules out `healthy`, and blames nobody."""
 _GO, _LXD = ("go-tls",), ("lxd",)
 _STANDBY = 1
-_PIDFD_GETFD = 438
+_PIDFD_OPEN, _PIDFD_GETFD = 434, 438
 
 
 def _edit_hosts_file(lab: Lab, host: int, old: str, new: str) -> None:
@@ -67,8 +67,9 @@ def listener_gone(lab: Lab) -> None:
     """Shut down a copy of the listening socket. After some time a stand-by takes over the vote."""
     victim = lab.members[2]
     listed = lab.situation.run(victim, "ss", "-Htlnp", f"sport = :{lab.cluster.port}")
-    process = os.pidfd_open(lab.cluster.process(victim))
-    copy = ctypes.CDLL(None).syscall(_PIDFD_GETFD, process, int(re.search(r"fd=(\d+)", listed)[1]), 0)
+    syscall = ctypes.CDLL(None).syscall  # portable builds of Python lack os.pidfd_open
+    process = syscall(_PIDFD_OPEN, lab.cluster.process(victim), 0)
+    copy = syscall(_PIDFD_GETFD, process, int(re.search(r"fd=(\d+)", listed)[1]), 0)
     os.close(process)
     with socket.socket(fileno=copy) as listener:
         listener.shutdown(socket.SHUT_RDWR)
