@@ -1,5 +1,5 @@
 #!/bin/sh
-# Install raft_dissect into .venv on Debian or Ubuntu. --tests makes it editable, and adds the test tools.
+# Install raft_dissect into .venv. --tests makes it editable, and adds the test tools of Debian or Ubuntu.
 set -eu
 cd "$(dirname "$0")"
 
