@@ -233,3 +233,9 @@ def test_a_follower_mentions_its_failing_statements_although_other_clients_commi
     line = run("health", str(TEST_DATA / "services/locked-out.at-follower.pcapng.xz")).out
     assert "3 of its statements seem to have failed" in line
     assert "no fault found" not in line
+
+
+def test_a_large_segment_is_no_mtu_fault_while_small_ones_are_lost_in_the_other_direction():
+    """Firewalls drop the established connections of a follower. The leader's only retransmission is full-sized."""
+    found = analyze(TEST_DATA / "services/state-lost.large-segment.pcapng.xz")
+    assert [finding.kind for finding in found.findings if finding.severity != "note"] == ["connections_dropped"]

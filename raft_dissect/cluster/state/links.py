@@ -44,11 +44,19 @@ def link_faults(facts: ClusterFacts, failed: Sequence[Outage], evidence: Evidenc
     """Return the faults of links in chronological order. A link needs a route, and two addresses that are certain."""
     failed = [outage for outage in failed if not any(_is_unrouted(outage, facts, view) for view in facts.hosts)]
     losses = lossy_links(facts, evidence)
-    blocked = (until_overheard(fault, facts, evidence) for fault in _blocked_links(facts, failed, losses, evidence))
+    blocked = [until_overheard(fault, facts, evidence) for fault in _blocked_links(facts, failed, losses, evidence)]
+    blocked = [fault._replace(kind="blocked") if _may_lack_acks(fault, blocked) else fault for fault in blocked]
     found = (*losses, *blocked)
     found = tuple(fault._replace(is_selective=True) if _passes_probes(fault, facts) else fault for fault in found)
     faults = [fault for fault in found if not any(_is_misaddressed(fault, doubt) for doubt in facts.rebindings)]
     return tuple(sorted(with_forgotten(faults, facts.unreached, evidence), key=lambda fault: fault.place))
+
+
+def _may_lack_acks(fault: LinkFault, faults: Iterable[LinkFault]) -> bool:
+    """Whether large segments fail while small ones are lost in the other direction. No MTU explains both."""
+    reverse = (other for other in faults if other[:2] == (fault.receiver, fault.sender) and other.kind == "blocked")
+    small = (other for other in reverse if 0 < (other.size or 0) < thresholds.LARGE_SEGMENT)
+    return fault.kind == "mtu" and any(other.place <= fault.last and fault.place <= other.last for other in small)
 
 
 def _passes_probes(fault: LinkFault, facts: ClusterFacts) -> bool:
