@@ -266,3 +266,9 @@ def test_a_taken_address_explains_why_lxd_marks_its_member_offline():
     """From `health --write` at a stand-by. The host of fd77::4 has taken the address of fd77::5."""
     findings = api.analyze(TEST_DATA / "services/address-taken.marked-offline.pcapng.xz").findings
     assert [finding.kind for finding in findings if finding.severity != "note"] == ["address_conflict"]
+
+
+def test_a_host_that_replies_from_two_interfaces_has_no_conflict_while_a_peer_has_one():
+    """A copy took 10.77.0.2. The leader's address is on a macvlan, whose parent also answers the copy's ARP request."""
+    report = json.loads(run("report", "--json", str(TEST_DATA / "reported" / "conflict-beside-macvlan.pcap.xz")).out)
+    assert [found["servers"] for found in report["findings"] if found["kind"] == "address_conflict"] == [["10.77.0.2"]]

@@ -296,9 +296,9 @@ class Evidence:
         targets = (target for host in self.hosts(name) for target in requests.ignored_by(host, since_ns, until_ns))
         return [peer for peer in dict.fromkeys(map(self.directory.on, targets)) if peer != name]
 
-    def opened_from(self, host: str, evidence_kind: EvidenceKind, besides: ServerName | None = None) -> LifeSigns:
-        """Like `at_port`, for the connections from one address to any port of the cluster, except that of `besides`."""
-        routes = (clients[host] for listener, clients in self._ports if host in clients and listener != besides)
+    def opened_from(self, host: str, evidence_kind: EvidenceKind, *besides: ServerName) -> LifeSigns:
+        """Like `at_port`, for the connections from one address to the cluster's ports, except those of `besides`."""
+        routes = (clients[host] for listener, clients in self._ports if host in clients and listener not in besides)
         return self._signs(routes, evidence_kind)
 
     def first_opened_ns(self, host: str) -> int:

@@ -89,11 +89,23 @@ class _Address:
         if not rivals or any(claim.is_unsolicited for claim in rivals):
             return False
         senders = {failure.sender for failure in self._failures if failure.receiver == self._name}
-        is_reset = evidence.opened_from(self._host, "brief").first_from(rivals[0].place.time_ns) is not None
         are_harmless = (
             (_is_challenged(name, evidence) for name in senders) if senders else (claim.is_reply for claim in rivals)
         )
-        return not is_reset and all(are_harmless)
+        return not self._is_reset(rivals[0].place.time_ns) and all(are_harmless)
+
+    def _is_reset(self, since_ns: int) -> bool:
+        """Whether another holder of the address may have reset one of its connections.
+
+        That is not so at a peer whose own address was taken, or that responded to a handshake. LXD's API heartbeats
+        also end at once.
+        """
+        evidence, names = self._evidence, [server.name for server in self._facts.servers]
+        if not evidence.opened_from(self._host, "brief").first_from(since_ns):
+            return False
+        taken = (name for name in names if _is_challenged(name, evidence))
+        reached = (name for name in names if evidence.at_port(name, "greeted", self._name).first_from(since_ns))
+        return evidence.opened_from(self._host, "brief", *taken, *reached).first_from(since_ns) is not None
 
     def _is_routed(self) -> bool:
         """Whether packets for the address go to a router, whose MAC address says nothing about who holds it.
