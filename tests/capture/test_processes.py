@@ -262,8 +262,9 @@ def test_the_kernel_accepts_the_program_for_arm64(monkeypatch: pytest.MonkeyPatc
 
 
 @pytest.mark.skipif(shutil.which("clang") is None, reason="not installed: clang")
-def test_the_bpf_bytecode_matches_its_source() -> None:
-    built = json.loads(build.BUILT.read_text())
+@pytest.mark.parametrize("source", build.SOURCES, ids=lambda source: source.parent.name)
+def test_the_bpf_bytecode_matches_its_source(source) -> None:
+    built = json.loads(source.with_suffix(".json").read_text())
     if built["compiler"] != build.compiler():
         pytest.skip(f"the bytes are those of {built['compiler']}")
-    assert json.loads(json.dumps(build.build())) == built
+    assert json.loads(json.dumps(build.build(source))) == built

@@ -5,13 +5,17 @@ Source: `union bpf_attr` of linux/bpf.h.
 
 from __future__ import annotations
 
+import base64
 import ctypes
 import errno
+import json
 import mmap
 import os
 import platform
 import struct
 from contextlib import suppress
+
+from raft_dissect.util.installation import package_file
 
 CALLS = {"x86_64": 321, "aarch64": 280}
 """The system call number of bpf() on each architecture."""
@@ -74,6 +78,19 @@ def remove(descriptor: int, key: bytes) -> None:
 def mapped_numbers(descriptor: int, entries: int) -> memoryview:
     """Map an array of 64-bit values into memory, where it can be accessed without privileges."""
     return memoryview(mmap.mmap(descriptor, -(-entries * 8 // mmap.PAGESIZE) * mmap.PAGESIZE)).cast("Q")
+
+
+def linked(path: str, maps: dict[str, int]) -> dict[str, bytes]:
+    """Return the instructions of each part of a file that `build.py` wrote, with the maps' descriptors filled in."""
+    parts = {}
+    for name, part in json.loads(package_file(path))[platform.machine()].items():
+        code = bytearray(base64.b64decode(part["code"]))
+        for index, map_name in part["maps"]:
+            at = index * 8
+            code[at + 1] = code[at + 1] & 0x0F | 1 << 4  # BPF_PSEUDO_MAP_FD
+            struct.pack_into("=i", code, at + 4, maps[map_name])
+        parts[name] = bytes(code)
+    return parts
 
 
 def load(code: bytes) -> int:

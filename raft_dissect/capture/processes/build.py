@@ -1,4 +1,4 @@
-"""Compiles program.c into program.json, so that users need no compiler. Run with `python -m`; requires clang."""
+"""Compiles each program.c into program.json, so that users need no compiler. Run with `python -m`; needs clang."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
-SOURCE = Path(__file__).with_name("program.c")
-BUILT = SOURCE.with_suffix(".json")
+SOURCES = sorted(Path(__file__).parents[2].rglob("program.c"))
 _OPTIONS = ["-O2", "-g0", "-target", "bpf", "-mcpu=v3", "-fno-builtin", "-Wall", "-Werror", "-c"]
 _MACHINES: dict[str, tuple[str, ...]] = {"x86_64": (), "aarch64": ("-DARM64",)}
 """Compiler options by `uname -m`. Architectures differ in where the kernel keeps system call arguments."""
@@ -38,15 +37,15 @@ def compiler() -> str:
     return subprocess.run(["clang", "--version"], check=True, capture_output=True, text=True).stdout.splitlines()[0]
 
 
-def build() -> dict[str, object]:
+def build(source: Path) -> dict[str, object]:
     """Return the program for each architecture, and the compiler version."""
-    return {"compiler": compiler(), **{machine: _programs(options) for machine, options in _MACHINES.items()}}
+    return {"compiler": compiler(), **{machine: _programs(source, options) for machine, options in _MACHINES.items()}}
 
 
-def _programs(options: tuple[str, ...]) -> dict[str, dict[str, object]]:
+def _programs(source: Path, options: tuple[str, ...]) -> dict[str, dict[str, object]]:
     with tempfile.TemporaryDirectory() as folder:
         compiled = Path(folder, "program.o")
-        subprocess.run(["clang", *_OPTIONS, *options, SOURCE.name, "-o", compiled], check=True, cwd=SOURCE.parent)
+        subprocess.run(["clang", *_OPTIONS, *options, source.name, "-o", compiled], check=True, cwd=source.parent)
         sections = _sections(compiled.read_bytes())
     programs: dict[str, dict[str, object]] = {}
     for section in sections:
@@ -84,4 +83,5 @@ def _text(data: bytes, at: int) -> str:
 
 
 if __name__ == "__main__":
-    BUILT.write_text(json.dumps(build(), indent=1) + "\n")
+    for path in SOURCES:
+        path.with_suffix(".json").write_text(json.dumps(build(path), indent=1) + "\n")

@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import base64
-import json
 import os
-import platform
 import struct
 import time
 from contextlib import suppress
 from resource import RLIM_INFINITY, RLIMIT_MEMLOCK, setrlimit
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from raft_dissect.capture.processes import bpf
 from raft_dissect.capture.processes.finding import NAME_SIZE, Ends, socket_inode, sockets_of
 from raft_dissect.capture.processes.ring import Ring
-from raft_dissect.util.installation import package_file
 
 _BUILT = "capture/processes/program.json"
 _TRACEPOINTS = {"exec": "sched_process_exec", "exit": "sched_process_exit", "close": "sys_enter", "call": "sys_exit"}
@@ -96,9 +92,9 @@ class Program:
             self._lost = bpf.mapped_numbers(maps["lost"], len(_LOSSES))
             for name in names:
                 bpf.put(maps["names"], os.fsencode(name)[:NAME_SIZE].ljust(16, b"\0"), bytes(4))
-            parts = json.loads(package_file(_BUILT))[platform.machine()]
+            parts = bpf.linked(_BUILT, maps)
             self._links = [
-                self._keep(bpf.attach(self._keep(bpf.load(_linked(parts[part], maps))), tracepoint))
+                self._keep(bpf.attach(self._keep(bpf.load(parts[part])), tracepoint))
                 for part, tracepoint in _TRACEPOINTS.items()
             ]
         except BaseException:
@@ -192,13 +188,3 @@ def _event(raw: memoryview) -> SocketEvent:
     fields = _EVENT.unpack_from(raw)
     size = fields[7]
     return tuple.__new__(SocketEvent, (*fields, bytes(raw[_EVENT.size : _EVENT.size + size]) if size else b""))
-
-
-def _linked(part: dict[str, Any], maps: dict[str, int]) -> bytes:
-    """Return the instructions of one part of the program, with this run's map descriptors filled in."""
-    code = bytearray(base64.b64decode(part["code"]))
-    for index, name in part["maps"]:
-        at = index * 8
-        code[at + 1] = code[at + 1] & 0x0F | 1 << 4  # BPF_PSEUDO_MAP_FD
-        struct.pack_into("=i", code, at + 4, maps[name])
-    return bytes(code)
