@@ -215,6 +215,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         macs=tuple(map(mac, facts.macs)),
         has_new_log=facts.has_new_log,
         has_empty_log=facts.has_empty_log,
+        drops=tuple(found._replace(address=pseudonym(found.address)) for found in facts.drops),
     )
 
 

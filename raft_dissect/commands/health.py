@@ -243,8 +243,9 @@ def _open(
     supplied = members.members if members and options.members else None
     is_limited = options.probe and not (options.seconds or options.wait)
     target = Target(detected and detected.server, stopped, supplied, _DISK_SECONDS if is_limited else 0)
-    watch = stack.enter_context(HostWatch(target, options.user, probes=options.probe))  # before any thread starts
     is_idle = local is None or stopped is not None
+    watch = HostWatch(target, options.user, probes=options.probe, counts_drops=not is_idle)  # before any thread starts
+    stack.enter_context(watch)
     capture = stack.enter_context(IdleCapture() if is_idle else open_source(options, detected, clients=True))
     patience = probing_seconds(begun) if is_limited else None
     facts = watch.wait(patience if is_idle else 0)

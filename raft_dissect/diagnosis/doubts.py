@@ -13,6 +13,7 @@ from raft_dissect.cluster.thresholds import RECENT_NS, STABLE_NS
 from raft_dissect.diagnosis.black_holes import overdue_segment
 from raft_dissect.diagnosis.client_doubts import awaited_handshake
 from raft_dissect.diagnosis.commits import awaits_leader, voters_in_stall
+from raft_dissect.diagnosis.drops import dropped_traffic
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.histories import recent_stall, unproven_paths
 from raft_dissect.diagnosis.hosts import CHECK_PAUSE
@@ -346,7 +347,7 @@ def _recent_election(facts: ClusterFacts) -> Step | None:
 
 def local_doubt(view: HostView) -> Step | None:
     """Return the doubt that a host raises about itself, whatever Raft does."""
-    return _unaccepted(view) or _stuck_locally(view) or lost_link(view)
+    return _unaccepted(view) or _stuck_locally(view) or lost_link(view) or dropped_traffic(view)
 
 
 def lost_link(view: HostView) -> Step | None:

@@ -1,17 +1,20 @@
-"""Describe why the kernel of an inspected host loses packets. The counters include traffic other than Raft's."""
+"""Describe why the kernel of an inspected host loses packets. `KernelCounters` include traffic other than Raft's."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from operator import attrgetter
+from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.cluster.thresholds import MIN_LOSSES
+from raft_dissect.cluster.thresholds import MIN_LOSSES, MIN_REFUSALS
 from raft_dissect.diagnosis.findings import Step
-from raft_dissect.diagnosis.words import server
+from raft_dissect.diagnosis.words import listed, server, servers
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
+    from raft_dissect.cluster.facts import ServerName
     from raft_dissect.cluster.facts.hosts import HostView
+    from raft_dissect.values.host import DropCause, PeerDrops
 
 _NEARLY_FULL_PERCENT = 90
 _FAULTS = {
@@ -29,6 +32,50 @@ _FILTERS = {
     "reverse_path_drops": Step("dropped {:,} packets by reverse path filtering", "check its routes and `rp_filter`"),
 }
 """The same for the counters that unwanted traffic also increases."""
+_DROPPERS: dict[DropCause, tuple[str, str]] = {
+    "firewall": ("the firewall", "find the rule with `nft list ruleset` or `iptables-save -c`"),
+    "filter": ("a tc filter", "check `tc filter`, `bpftool net` and any network policy"),
+    "cgroup": ("a cgroup filter", "check `IPAddressDeny` in its systemd unit, and `bpftool cgroup tree`"),
+    "queue": ("the transmit queue", "check `tc -s qdisc`, and whether its link is saturated"),
+}
+"""The part of a host that drops segments, and how to examine it."""
+_RULES: tuple[DropCause, ...] = ("firewall", "filter", "cgroup")
+"""A sound host drops no member's segments for these causes. TCP does fill a queue, to find the bandwidth."""
+
+
+class Dropper(NamedTuple):
+    """The part of an inspected host that has recently dropped segments."""
+
+    part: str
+    action: str
+    segments: int
+    ends: str
+    """As in "from server 2"."""
+
+
+def dropper(view: HostView, peers: Collection[ServerName]) -> Dropper | None:
+    """Return the part that drops most segments from or to some peers; None if none is known to."""
+    found = _droppers([(name, drops) for name, drops in view.drops if name in peers], _DROPPERS)
+    return max((each for each in found if each.segments >= MIN_REFUSALS), key=attrgetter("segments"), default=None)
+
+
+def dropped_traffic(view: HostView) -> Step | None:
+    """Return the doubt about rules that drop segments of the open connections with voters."""
+    voters = {member.address for member in view.facts.members if member.role == "voter"}
+    vital = any(drops.address in voters and _is_notable(drops) for _, drops in view.drops)
+    return next(_dropped(view, _RULES), None) if vital else None
+
+
+def _is_notable(drops: PeerDrops) -> bool:
+    return drops.cause in _RULES and not drops.is_handshake and drops.segments >= MIN_LOSSES
+
+
+def _droppers(found: Sequence[tuple[ServerName, PeerDrops]], causes: Iterable[DropCause]) -> Iterator[Dropper]:
+    for cause in causes:
+        if own := [(name, drops) for name, drops in found if drops.cause == cause]:
+            ways = listed(sorted({"from" if drops.is_inbound else "to" for _, drops in own}))
+            peers = servers(sorted({name for name, _ in own}, key=str))
+            yield Dropper(*_DROPPERS[cause], sum(drops.segments for _, drops in own), f"{ways} {peers}")
 
 
 def kernel_faults(view: HostView) -> Iterator[Step]:
@@ -42,6 +89,7 @@ def kernel_faults(view: HostView) -> Iterator[Step]:
             "check `ip address`, unless both servers run on this host",
         )
     yield from _grown(view, _FAULTS)
+    yield from _dropped(view, _RULES)
     if view.facts.conntrack_percent >= _NEARLY_FULL_PERCENT:
         yield Step(
             f"the connection tracking table on {host} is {view.facts.conntrack_percent} % full",
@@ -51,7 +99,14 @@ def kernel_faults(view: HostView) -> Iterator[Step]:
 
 def kernel_filters(view: HostView) -> Iterator[Step]:
     """Yield the causes of loss that matter only if some peer cannot be reached."""
-    return _grown(view, _FILTERS)
+    yield from _grown(view, _FILTERS)
+    yield from _dropped(view, [cause for cause in _DROPPERS if cause not in _RULES])
+
+
+def _dropped(view: HostView, causes: Iterable[DropCause]) -> Iterator[Step]:
+    for part, action, segments, ends in _droppers(view.drops, causes):
+        if view.server is not None and segments >= MIN_LOSSES:
+            yield Step(f"{part} on {server(view.server)} just dropped {segments:,} packets {ends}", action)
 
 
 def _grown(view: HostView, steps: Mapping[str, Step]) -> Iterator[Step]:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.hosts import has_leader, is_blocked, is_hung, is_uncontacted, lacks_address, voters_of
 from raft_dissect.diagnosis import memory
+from raft_dissect.diagnosis.drops import dropper
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.lost_logs import lost_log
 from raft_dissect.diagnosis.probes import certificate_faults, peer_faults
@@ -145,10 +146,14 @@ def _network(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
 
 def _outbound(view: HostView, name: ServerName) -> Iterator[Finding]:
     """Yield the reasons why a host with a route keeps its server from connecting."""
-    if peers := view.attempts.unsent:
+    peers = view.attempts.unsent or view.attempts.ignored
+    if found := dropper(view, peers):
+        text = Description(f"cannot connect to {servers(peers)}, because {found.part} on its host drops the packets")
+        yield _finding("outbound_rejected", name, text, Advice(found.action))
+    elif view.attempts.unsent:
         text = Description(f"cannot connect to {servers(peers)}", "the packets do not leave its host")
         yield _finding("outbound_rejected", name, text, _CHECK_OUTBOUND)
-    elif peers := view.attempts.ignored:
+    elif view.attempts.ignored:
         text = Description(f"cannot connect to {servers(peers)}", "its host receives the responses, and drops them")
         advice = Advice("check that its own firewall admits the responses to its connections")
         yield _finding("outbound_rejected", name, text, advice)
@@ -382,8 +387,12 @@ def _blocked(view: HostView, name: ServerName) -> Finding:
     peers, mac = servers(view.attempts.failing), view.attempts.other_mac
     fault = f"does not answer the packets from {peers}"
     action = "check the firewall of its host, its NAT rules and its routes"
+    found = dropper(view, view.attempts.failing)
     if view.attempts.is_resetting:
-        fault, action = f"its host resets the connections from {peers}", "check its firewall and its NAT rules"
+        fault = f"its host resets the connections from {peers}"
+        action = found.action if found else "check its firewall and its NAT rules"
+    elif found is not None:
+        fault, action = f"{found.part} on its host drops the packets {found.ends}", found.action
     elif view.attempts.is_unresolvable:
         fault = f"its host does not answer the ARP or NDP requests from {peers}"
         action = "check that its firewall admits ICMPv6 and ARP, and its `rp_filter` and `arp_ignore` settings"

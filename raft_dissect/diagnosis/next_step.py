@@ -165,7 +165,9 @@ def _direct(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Finding]:
     observed = {absence.server for absence in explicit if not absence.ended}
     direct = [finding for finding in findings if KINDS[finding.kind].is_direct and finding.ended is None]
     probed = [finding for finding in direct if finding.kind == "probe_failed"]
-    own = [finding for finding in direct if finding not in probed]
+    inbound = {(finding.servers, finding.action) for finding in direct if finding.kind == "inbound_failed"}
+    repeated = [f for f in direct if f.kind == "outbound_rejected" and (f.servers, f.action) in inbound]  # one filter
+    own = [finding for finding in direct if finding not in (*probed, *repeated)]
     explained = {finding.servers[0] for finding in own if KINDS[finding.kind].subject != "certificate"}
     is_led = facts.end is not None and facts.acting_leader(facts.end.time_ns) is not None
     return own + [

@@ -13,7 +13,7 @@ import signal
 import socket
 import time
 from collections import deque
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, NoReturn
@@ -23,6 +23,8 @@ from raft_dissect.capture.interfaces.namespaces import has_other_network, networ
 from raft_dissect.capture.interfaces.privileges import drop_privileges
 from raft_dissect.host.addresses import with_addresses
 from raft_dissect.host.conntrack import translations
+from raft_dissect.host.drops.counter import counting
+from raft_dissect.host.drops.members import with_drops
 from raft_dissect.host.inspection import inspections
 from raft_dissect.host.load import counters, load_between
 from raft_dissect.host.probes import Api, probe, resolve
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
     from typing import Self
 
     from raft_dissect.capture.detection.servers import LocalServer
+    from raft_dissect.host.drops.counter import DroppedFlow
     from raft_dissect.host.inspection import Target
     from raft_dissect.host.load import Counters
     from raft_dissect.values.host import HostFacts
@@ -55,14 +58,17 @@ _IMPORTED_LATER = ("_strptime", "encodings.idna", "ipaddress")
 class HostWatch:
     """A running inspection, as a context manager. Create it before root is dropped, and before any thread starts."""
 
-    def __init__(self, target: Target, user: str | None, *, probes: bool = False) -> None:
-        """`user` is as for `drop_privileges`. With `probes`, each round connects to the members."""
+    def __init__(self, target: Target, user: str | None, *, probes: bool = False, counts_drops: bool = False) -> None:
+        """`user` is as for `drop_privileges`. With `probes`, each round connects to the members.
+
+        `counts_drops` loads an eBPF program, and is useless for a single round.
+        """
         self._socket, other = socket.socketpair()
         self._received = b""
 
         def inspect() -> None:
             self._socket.close()
-            _inspect_repeatedly(target, other, user, probes)
+            _inspect_repeatedly(target, other, user, probes, counts_drops)
 
         with other:
             self._child = _forked(inspect)
@@ -105,7 +111,9 @@ def _run_and_exit(function: Callable[[], None]) -> NoReturn:
         os._exit(0)
 
 
-def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None, probes: bool) -> None:
+def _inspect_repeatedly(
+    target: Target, parent: socket.socket, user: str | None, probes: bool, counts_drops: bool
+) -> None:
     for module in _IMPORTED_LATER:
         import_module(module)
     pid = None if target.server is None else target.server.pid
@@ -116,19 +124,23 @@ def _inspect_repeatedly(target: Target, parent: socket.socket, user: str | None,
     readings = deque([counters(pid) if pid else None], maxlen=_LOAD_READINGS)
 
     def send(facts: HostFacts, server: LocalServer | None, *, is_first: bool) -> None:
-        translated = translations(_member_ports(facts)) if server else []
+        translated, flows = translations(_member_ports(facts)) if server else [], dropped()
         drop_privileges(user, is_loaded=True)
         facts = with_addresses(facts._replace(members=resolve(facts.members)) if resolves else facts, server)
-        facts = with_redirections(facts, server, translated)
+        facts = with_drops(with_redirections(facts, server, translated), flows)
         if is_first or not probes:
             parent.sendall(encode_facts(_with_load(facts, server, readings[0])) + b"\n")
         if probes:
             facts = _after_probes(facts._replace(probes=probe(facts.members, api=api)), server)
+            facts = with_drops(facts, dropped())
             parent.sendall(encode_facts(_with_load(facts, server, readings[0])) + b"\n")
 
     appends, suspended_at = SlowAppends(), -math.inf
-    with network_of(namespace):
+    dropped: Callable[[], list[DroppedFlow]] = list
+    with network_of(namespace), ExitStack() as stack:
         for number, (facts, server) in enumerate(inspections(target)):
+            if counts_drops and not number:
+                dropped = stack.enter_context(counting(_member_ports(facts)))
             readings.append(server and counters(server.pid))
             stalls = appends.milliseconds
             process = facts.process and facts.process._replace(slow_appends_ms=stalls)

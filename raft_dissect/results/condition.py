@@ -145,8 +145,8 @@ def _with_suspects(facts: ClusterFacts, found: Condition) -> Condition:
     unheard = found.members.unseen if found.members else ()
     if not (is_troubled or any(view.is_starved or view.server in unheard for view in facts.hosts)):
         return found
-    paths = [step.text for view in facts.hosts for step in unusual_paths(facts, view)]
-    paths = [text for text in paths if text not in found.remarks and text not in (found.next_step or "")]
+    said = joined("; ", (*found.remarks, *found.faults, found.next_step or ""))
+    paths = [step.text for view in facts.hosts for step in unusual_paths(facts, view) if step.action not in said]
     loads = [step.text for view in facts.hosts for step in burdens(view)]
     if found.leader is None and any(view.is_starved for view in facts.hosts):
         paths, loads = [*loads, *paths], []
@@ -369,7 +369,8 @@ def _unsure(
     doubt = first_doubt(facts, found.members, leader, follower)
     if doubt is not None and doubt in map(recent_pause, facts.hosts):  # say it once
         findings = [finding for finding in findings if finding.kind != "process_stalled"]
-    known = known._replace(remarks=(*known.remarks, *clues(facts, findings)))
+    others = (clue for clue in clues(facts, findings) if doubt is None or clue != doubt.text)
+    known = known._replace(remarks=(*known.remarks, *others))
     if doubt is not None:
         # A stand-by's own fault keeps raising doubts, but more time would not change its state.
         faults = (finding for finding in findings if is_ongoing(finding) and finding.severity != "note")

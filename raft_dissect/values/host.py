@@ -55,6 +55,13 @@ LogFault = Literal["deleted", "moved", "incomplete", "truncated"]
 - `incomplete`: a file that the next start needs is missing or damaged.
 - `truncated`: a start within the last day excluded damaged segments, and all that follow them.
 """
+DropCause = Literal["firewall", "filter", "cgroup", "queue"]
+"""
+- `firewall`: netfilter, including its connection tracking.
+- `filter`: a tc filter, such as the eBPF program of a network policy.
+- `cgroup`: a filter on the socket or on its cgroup, such as systemd's `IPAddressDeny`.
+- `queue`: an interface's queueing discipline.
+"""
 Resource = Literal["CPU", "memory", "I/O"]
 
 
@@ -185,6 +192,19 @@ class Redirection(NamedTuple):
     """The age of the latest such connection's last packet."""
     foreign_source: str | None = None
     """The address that the responses go to, if the rules change only the source, and to one that this host lacks."""
+
+
+class PeerDrops(NamedTuple):
+    """The TCP segments from or to a member that this host's kernel has dropped since the first inspection."""
+
+    address: str
+    cause: DropCause
+    is_inbound: bool
+    is_at_own_port: bool
+    """Whether they belong to connections that the member opened. Otherwise this host opened them."""
+    is_handshake: bool
+    """Whether they have the SYN flag."""
+    segments: int
 
 
 class KernelCounters(NamedTuple):
@@ -349,6 +369,7 @@ class HostFacts(NamedTuple):
     """Whether LXD or Incus bootstrapped its log while it was already clustered, and its database lacks it since."""
     has_empty_log: bool = False
     """Whether the directory holds neither an entry nor a snapshot. That is normal only for a spare."""
+    drops: tuple[PeerDrops, ...] = ()
 
     @property
     def has_default_timers(self) -> bool:

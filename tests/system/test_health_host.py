@@ -68,6 +68,18 @@ def test_a_follower_knows_the_current_roles_and_a_saved_capture_gives_the_same_r
     assert members[0]["Address"] in [history.address for history in histories if history.segments]
 
 
+def test_the_kernel_reports_the_segments_that_the_firewall_drops(cluster: GoCluster, tmp_path: Path) -> None:
+    """Only the probes connect from one follower to the other."""
+    file = str(tmp_path / "filtered.pcapng")
+    cluster.network.firewall(2, "-d", cluster.network.ip(3), "-p", "tcp", "-j", "DROP", chain="OUTPUT")
+    try:
+        health(cluster, 2, "--probe", "--for", "10", "--write", file)
+    finally:
+        cluster.network.heal()
+    drops = analyze(file).clusters[0].hosts[0].facts.drops
+    assert ("node3", "firewall", False) in [(d.address.partition(".")[0], d.cause, d.is_inbound) for d in drops]
+
+
 def test_a_capture_ignores_probes(cluster: GoCluster, tmp_path: Path) -> None:
     """The server aborts each of these handshakes with an alert, because it requires a client certificate."""
     file = tmp_path / "probed.pcap"

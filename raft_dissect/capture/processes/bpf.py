@@ -21,7 +21,7 @@ CALLS = {"x86_64": 321, "aarch64": 280}
 """The system call number of bpf() on each architecture."""
 _ATTRIBUTES = 152
 """The size of `union bpf_attr` in each call. Unused bytes are zero."""
-_MAP_CREATE, _MAP_UPDATE, _MAP_DELETE, _PROGRAM_LOAD, _ATTACH = 0, 2, 3, 5, 17
+_MAP_CREATE, _MAP_LOOKUP, _MAP_UPDATE, _MAP_DELETE, _MAP_NEXT_KEY, _PROGRAM_LOAD, _ATTACH = 0, 1, 2, 3, 4, 5, 17
 HASH, ARRAY, LRU_HASH, RING = 1, 2, 9, 27
 _MAY_BE_MAPPED = 1 << 10
 _RAW_TRACEPOINT = 17
@@ -73,6 +73,19 @@ def remove(descriptor: int, key: bytes) -> None:
     keys = ctypes.create_string_buffer(key, len(key))
     with suppress(FileNotFoundError):
         _bpf(_MAP_DELETE, struct.pack("=I4xQ", descriptor, ctypes.addressof(keys)))
+
+
+def items(descriptor: int, key_size: int, value_size: int, entries: int) -> dict[bytes, bytes]:
+    """Return the contents of a hash map with at most so many entries. Some may be missing if it changes meanwhile."""
+    key, value = ctypes.create_string_buffer(key_size), ctypes.create_string_buffer(value_size)
+    found: dict[bytes, bytes] = {}
+    with suppress(FileNotFoundError):  # there is no further key
+        for number in range(entries):
+            previous = ctypes.addressof(key) if number else 0
+            _bpf(_MAP_NEXT_KEY, struct.pack("=I4xQQ", descriptor, previous, ctypes.addressof(key)))
+            _bpf(_MAP_LOOKUP, struct.pack("=I4xQQ", descriptor, ctypes.addressof(key), ctypes.addressof(value)))
+            found[key.raw] = value.raw
+    return found
 
 
 def mapped_numbers(descriptor: int, entries: int) -> memoryview:

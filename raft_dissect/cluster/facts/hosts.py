@@ -16,6 +16,7 @@ from raft_dissect.values.host import (
     HostFacts,
     KernelCounters,
     LogFault,
+    PeerDrops,
     Probe,
     ProbeOutcome,
     ServerProcess,
@@ -208,6 +209,8 @@ class HostView(NamedTuple):
     """Whether the local server receives its own Raft messages, because a peer's address leads back to it."""
     gaps: tuple[PeerGap, ...] = ()
     nat_faults: tuple[NatFault, ...] = ()
+    drops: tuple[tuple[ServerName, PeerDrops], ...] = ()
+    """The segments from and to each peer that the host's kernel has dropped in the last few seconds."""
 
     @property
     def redirected(self) -> tuple[ServerName, ...]:

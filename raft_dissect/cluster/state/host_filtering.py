@@ -10,6 +10,7 @@ from itertools import product
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.exclusion import without_excluded_probes
+from raft_dissect.cluster.state.host_drops import with_dropped_handshakes
 from raft_dissect.cluster.state.observable import would_show
 from raft_dissect.cluster.thresholds import BLOCKED_NS, IN_FLIGHT_NS, MIN_REFUSALS, RECENT_NS
 from raft_dissect.util.addresses import canonical, is_loopback, port_number, split
@@ -48,7 +49,7 @@ def with_filtering(view: HostView, facts: ClusterFacts, evidence: Evidence, obse
         recovered=() if view.attempts.other_mac else tuple(_recovered(view, facts, evidence, observations)),
     )
     attempts = _with_rejections(attempts, lifted, view, facts, evidence)
-    attempts = _with_ended_drops(attempts, view, facts, evidence, observations)
+    attempts = with_dropped_handshakes(_with_ended_drops(attempts, view, facts, evidence, observations), view, evidence)
     conclusive = _conclusive_probes(without_excluded_probes(view, facts, evidence), attempts)
     current = (found for found in conclusive if not _is_outdated(*found, view, evidence))
     return view._replace(attempts=attempts, probes=tuple(current))

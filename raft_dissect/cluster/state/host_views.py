@@ -8,6 +8,7 @@ from raft_dissect.cluster.facts.hosts import HostView, MissingRoutes, PeerGap
 from raft_dissect.cluster.network.loss_rates import has_heavy_loss, may_be_own_loss
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.host_connections import with_connections
+from raft_dissect.cluster.state.host_drops import recent_drops
 from raft_dissect.cluster.state.host_filtering import probe_target
 from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.interception import with_interception
@@ -108,6 +109,7 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
         slow_peers=tuple((name, seconds) for name, seconds in round_trips if seconds >= QUEUED_SECONDS),
         lossy_peers=tuple(name for name, history in histories.items() if has_heavy_loss(history)),
         shadowed=tuple(names[address] for address in facts.shadowed if address in names),
+        drops=tuple((names[found.address], found) for found in recent_drops(view) if found.address in names),
     )
 
 

@@ -69,7 +69,16 @@ def stateless_firewall(lab: Lab) -> None:
     """A follower's firewall opens the cluster's port, but drops the responses to its own connections."""
     victim = lab.members[2]
     lab.network.firewall(victim, "-i", EDGE, "-p", "tcp", "!", "--dport", str(lab.cluster.port), "-j", "DROP")
-    lab.expect_later(Truth([DEGRADED], [victim], "own (link and )?firewall"), [victim, lab.members[0]])
+    lab.expect_later(Truth([DEGRADED], [victim], "the firewall on its host drops"), [victim, lab.members[0]])
+
+
+def network_policy(lab: Lab) -> None:
+    """A tc filter, such as a CNI plugin installs, drops the TCP segments that arrive at a follower."""
+    victim, drops_tcp = lab.members[2], "4,48 0 0 23,21 0 1 6,6 0 0 2,6 0 0 0"
+    _shell(
+        lab, victim, f"tc qdisc add dev {EDGE} clsact; tc filter add dev {EDGE} ingress bpf da bytecode '{drops_tcp}'"
+    )
+    lab.expect_later(Truth([DEGRADED], [victim], "a tc filter on its host"))
 
 
 def _close_connections(lab: Lab, host: int, port: int) -> None:

@@ -210,7 +210,7 @@ def hosts_off(lab: Lab) -> None:
 
 def firewall(lab: Lab) -> None:
     lab.inflict("drop", lab.members[2])
-    lab.expect_later(Truth([DEGRADED], [lab.members[2]], "check the firewall of its host"))
+    lab.expect_later(Truth([DEGRADED], [lab.members[2]], "the firewall on its host drops"))
 
 
 def empty_member_list(lab: Lab) -> None:
@@ -333,6 +333,7 @@ SCENARIOS = {
     "small-mtu-ipv6": Scenario(networks.small_mtu, products=_GO, surroundings=Surroundings(addressing="ipv6")),
     "small-port-mtu": Scenario(networks.small_port_mtu, loaded=True),
     "small-leader-mtu": Scenario(networks.small_leader_mtu, surroundings=Surroundings(write_bytes=6000), loaded=True),
+    "network-policy": Scenario(networks.network_policy),
     "stateless-firewall": Scenario(networks.stateless_firewall),
     "proxy-without-backend": Scenario(networks.proxy_without_backend),
     "egress-proxy": Scenario(networks.egress_proxy),

@@ -1,0 +1,54 @@
+"""What the kernel of an inspected host says about the segments that it drops. No capture can show the reason."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster.thresholds import MIN_REFUSALS, RECENT_NS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from raft_dissect.cluster.facts import ServerName
+    from raft_dissect.cluster.facts.hosts import Attempts, HostView
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.values.host import HostFacts, PeerDrops
+
+_CURRENT_INSPECTIONS = 3
+"""Drops still go on if their count has grown within so many inspections. TCP repeats a SYN after 1, 3 and 7 s."""
+
+
+def recent_drops(view: HostView) -> Iterator[PeerDrops]:
+    """Yield the drops since the oldest of a view's inspections, with the increase as their `segments`."""
+    return _since(view.earlier[0] if view.earlier else view.facts, view.facts)
+
+
+def with_dropped_handshakes(attempts: Attempts, view: HostView, evidence: Evidence) -> Attempts:
+    """Add the peers with which no connection opens, because the host keeps dropping the handshakes."""
+    blocked = [(name, drops) for name, drops in view.drops if _blocks(name, drops, view, evidence)]
+    inbound = (name for name, drops in blocked if drops.is_at_own_port)
+    dialled = [(name, drops.is_inbound) for name, drops in blocked if not drops.is_at_own_port]
+    return attempts._replace(
+        failing=tuple(dict.fromkeys((*attempts.failing, *inbound))),
+        ignored=tuple(dict.fromkeys((*attempts.ignored, *(name for name, is_response in dialled if is_response)))),
+        dropped_locally=tuple(
+            dict.fromkeys((*attempts.dropped_locally, *(name for name, is_response in dialled if not is_response)))
+        ),
+    )
+
+
+def _blocks(peer: ServerName, drops: PeerDrops, view: HostView, evidence: Evidence) -> bool:
+    """Whether drops of handshakes go on, and none succeeds. Only a cgroup's filter spares the probes."""
+    if view.server is None or not drops.is_handshake or drops.segments < MIN_REFUSALS:
+        return False
+    latest = _since(view.earlier[-_CURRENT_INSPECTIONS:][0], view.facts)
+    listener, client = (view.server, peer) if drops.is_at_own_port else (peer, view.server)
+    accepted = evidence.at_port(listener, "accepted", client).first_from(evidence.end.time_ns - RECENT_NS)
+    is_probed = view.responds(listener) and listener == peer and drops.cause != "cgroup"
+    return any(found[:-1] == drops[:-1] for found in latest) and not (accepted or is_probed)
+
+
+def _since(before: HostFacts, after: HostFacts) -> Iterator[PeerDrops]:
+    totals = {found[:-1]: found.segments for found in before.drops}
+    increases = (found._replace(segments=found.segments - totals.get(found[:-1], 0)) for found in after.drops)
+    return (found for found in increases if found.segments > 0)

@@ -1,0 +1,124 @@
+"""Loads the eBPF program that counts dropped segments, and reads its counts."""
+
+from __future__ import annotations
+
+import os
+import socket
+import struct
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from raft_dissect.capture.processes import bpf
+from raft_dissect.host.drops.btf import KernelTypes
+from raft_dissect.util.addresses import canonical
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterator
+
+    from raft_dissect.values.host import DropCause
+
+_BTF = Path("/sys/kernel/btf/vmlinux")
+_REASONS: dict[DropCause, tuple[str, ...]] = {
+    "firewall": ("NETFILTER_DROP",),
+    "filter": ("TC_INGRESS", "TC_EGRESS"),
+    "cgroup": ("BPF_CGROUP_EGRESS", "SOCKET_FILTER"),
+    "queue": ("QDISC_DROP", "QDISC_OVERLIMIT"),
+}
+"""The names in `enum skb_drop_reason`. Their values differ between kernels, and older kernels lack some."""
+_FIELDS = (
+    ("sk_buff", "head"),
+    ("sk_buff", "network_header"),
+    ("sk_buff", "dev"),
+    ("sk_buff", "sk"),
+    ("net_device", "nd_net", "net"),
+    ("sock", "__sk_common", "skc_net", "net"),
+    ("net", "ns", "inum"),
+)
+"""The offsets in `struct layout` of program.c."""
+_FLOW = struct.Struct("=16s16s2s??HH")
+_NUMBER, _COUNT = struct.Struct("=I"), struct.Struct("=Q")
+_MAX_FLOWS = 1024
+
+
+class DroppedFlow(NamedTuple):
+    """The segments from one host to another that were dropped for one cause."""
+
+    source: str
+    destination: str
+    port: int
+    is_to_port: bool
+    """Whether `port` is the destination's. Otherwise it is the source's."""
+    is_handshake: bool
+    """Whether they have the SYN flag."""
+    cause: DropCause
+    segments: int
+
+
+@contextmanager
+def counting(ports: Collection[int]) -> Iterator[Callable[[], list[DroppedFlow]]]:
+    """Count in the current network namespace, and yield a function that returns the totals. Needs root.
+
+    The totals stay empty without `ports`, and if the kernel has no BTF or no drop reasons, or forbids tracing.
+    """
+    with ExitStack() as stack:
+        counts = None
+        with suppress(OSError, LookupError):
+            counts = _attach(ports, stack)
+        yield lambda: [] if counts is None else _totals(counts)
+
+
+def _attach(ports: Collection[int], lasting: ExitStack) -> int:
+    """Return the descriptor of the counts. No other map stays open: the layout selects which kernel memory is read."""
+    types = KernelTypes(_BTF.read_bytes())
+    values = types.enumerators("skb_drop_reason")
+    reasons = ((f"SKB_DROP_REASON_{name}", cause) for cause, names in enumerate(_REASONS.values()) for name in names)
+    layout = os.stat("/proc/thread-self/ns/net").st_ino, *(types.offset(*path) for path in _FIELDS)
+    contents = {
+        "layouts": {_NUMBER.pack(0): b"".join(map(_NUMBER.pack, layout))},
+        "causes": {_NUMBER.pack(values[name]): _NUMBER.pack(cause) for name, cause in reasons if name in values},
+        "ports": {port.to_bytes(2): b"\0" for port in ports},
+    }
+    counts = _closed_by(lasting, bpf.create_map(bpf.LRU_HASH, _FLOW.size, _COUNT.size, _MAX_FLOWS))
+    with ExitStack() as loading:
+        maps = {name: _filled_map(items, loading) for name, items in contents.items()}
+        code = bpf.linked("host/drops/program.json", {**maps, "counts": counts})["drop"]
+        _closed_by(lasting, bpf.attach(_closed_by(loading, bpf.load(code)), "kfree_skb"))
+    return counts
+
+
+def _filled_map(items: dict[bytes, bytes], stack: ExitStack) -> int:
+    """Raises OSError without any item."""
+    key_size, value_size = (max(map(len, part), default=0) for part in (items, items.values()))
+    descriptor = _closed_by(stack, bpf.create_map(bpf.HASH, key_size, value_size, len(items)))
+    for key, value in items.items():
+        bpf.put(descriptor, key, value)
+    return descriptor
+
+
+def _closed_by(stack: ExitStack, descriptor: int) -> int:
+    stack.callback(os.close, descriptor)
+    return descriptor
+
+
+def _totals(counts: int) -> list[DroppedFlow]:
+    with suppress(OSError):  # before Linux 5.19, reading a map can need root
+        return [_flow(*item) for item in bpf.items(counts, _FLOW.size, _COUNT.size, _MAX_FLOWS).items()]
+    return []
+
+
+def _flow(key: bytes, count: bytes) -> DroppedFlow:
+    source, destination, port, is_to_port, is_handshake, version, cause = _FLOW.unpack(key)
+    return DroppedFlow(
+        source=_host(source, version),
+        destination=_host(destination, version),
+        port=int.from_bytes(port),
+        is_to_port=is_to_port,
+        is_handshake=is_handshake,
+        cause=[*_REASONS][cause],
+        segments=_COUNT.unpack(count)[0],
+    )
+
+
+def _host(address: bytes, version: int) -> str:
+    return socket.inet_ntoa(address[:4]) if version == 4 else canonical(socket.inet_ntop(socket.AF_INET6, address))

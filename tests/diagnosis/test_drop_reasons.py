@@ -1,0 +1,72 @@
+"""The kernel of the inspected host names the part that drops the members' segments. Server 1 leads."""
+
+import pytest
+
+from raft_dissect.capture.encoding import pcapng_file
+from raft_dissect.values.host import PeerDrops
+from tests.support.build.hosts import FOLLOWING, LEADING, host, inspected
+from tests.support.build.scripts import address
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+DATA = PeerDrops(address(2), "firewall", is_inbound=True, is_at_own_port=True, is_handshake=False, segments=20)
+SYNS = PeerDrops(address(3), "firewall", is_inbound=False, is_at_own_port=False, is_handshake=True, segments=4)
+
+
+@pytest.fixture
+def health(tmp_path):
+    def check(facts, drops, packets, seconds=10, options=()):
+        """Inspect every two seconds. The drops appear after so many seconds, and their count grows no further."""
+        items = [inspected(facts._replace(drops=(drops,) * (at >= seconds)), at) for at in range(0, 11, 2)]
+        items = sorted([*items, *packets], key=lambda item: getattr(item, "place", item).time_ns)
+        path = tmp_path / "check.pcapng"
+        path.write_bytes(b"".join(pcapng_file(items, 1)))
+        return run("health", str(path), *options).out
+
+    return check
+
+
+def test_a_filter_that_no_firewall_rule_shows_is_named_once():
+    """A tc filter drops all IPv4 packets that arrive at a follower, so its own connections fail too."""
+    line = run("health", str(TEST_DATA / "services/tc-filter.pcapng.xz")).out
+    assert "server 10.77.0.2 listens, but a tc filter on its host drops the packets from server 10.77.0.3" in line
+    assert (line.count("`tc filter`"), "firewall" in line) == (1, False)
+
+
+@pytest.mark.parametrize("options", [(), ("--local",)])
+def test_a_leader_whose_rules_drop_a_voters_segments_is_not_healthy(health, options):
+    line = health(host(1), DATA, LEADING, options=options)
+    assert line.startswith("unknown")
+    assert line.count("the firewall on server node1 just dropped 20 packets from server node2") == 1
+
+
+@pytest.mark.parametrize(
+    ("drops", "seconds"),
+    [(DATA._replace(segments=4), 10), (DATA._replace(cause="queue"), 10), (DATA, 0)],
+    ids=["a few", "a full queue", "before the inspections"],
+)
+def test_other_drops_are_not_mentioned_while_the_cluster_works(health, drops, seconds):
+    line = health(host(1), drops, LEADING, seconds)
+    assert (line.partition(":")[0], "dropped" in line) == ("healthy", False)
+
+
+@pytest.mark.parametrize(
+    ("cause", "words"),
+    [("firewall", "the firewall"), ("filter", "a tc filter"), ("queue", "the transmit queue")],
+)
+@pytest.mark.parametrize("is_inbound", [False, True], ids=["SYN", "SYN-ACK"])
+def test_a_probe_that_the_own_host_drops_implicates_no_peer(health, cause, words, is_inbound):
+    line = health(host(2, probes={3: "timeout"}), SYNS._replace(cause=cause, is_inbound=is_inbound), FOLLOWING)
+    assert f"server node2 cannot connect to server node3, because {words} on its host drops the packets" in line
+    assert "node3 cannot be reached" not in line
+
+
+def test_drops_that_have_ended_do_not_excuse_a_peer(health):
+    line = health(host(2, probes={3: "timeout"}), SYNS, FOLLOWING, seconds=2)
+    assert ("cannot connect" in line, "node3 cannot be reached" in line) == (False, True)
+
+
+@pytest.mark.parametrize(("cause", "is_blocked"), [("firewall", False), ("cgroup", True)])
+def test_a_probe_that_succeeds_clears_the_firewall_but_not_the_servers_cgroup(health, cause, is_blocked):
+    line = health(host(2, probes={}), SYNS._replace(cause=cause), FOLLOWING)
+    assert ("server node2 cannot connect to server node3" in line) == is_blocked
