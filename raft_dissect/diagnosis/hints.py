@@ -113,9 +113,21 @@ def unusual_paths(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
             f"{server(view.server)} connects from {view.attempts.other_source}, not from its own address",
             "check that the peers can reach and admit that address, and its routes and source NAT rules",
         )
+    yield from _running_elsewhere(facts, view, view.server)
     yield from peer_routes(facts, view)
     yield from rejections_on_path([fault for fault in exclusions(facts) if fault.sender == view.server])
     yield from _router_errors(facts, view.server)
+
+
+def _running_elsewhere(facts: ClusterFacts, view: HostView, own: ServerName) -> Iterator[Step]:
+    """Describe the peers that seem down, although something on their hosts acts like them. It may be a mere client."""
+    down = {found.server for found in facts.absences if found.kind == "down" and found.is_current}
+    if names := sorted(down.intersection(view.still_dialling), key=str):
+        hosts, verb = ("hosts", "keep") if names[1:] else ("host", "keeps")
+        yield Step(
+            f"the {hosts} of {servers(names)} {verb} connecting to {server(own)}",
+            "if a server is already running there, check its listening address with `ss -tlnp`",
+        )
 
 
 def _router_errors(facts: ClusterFacts, own: ServerName) -> Iterator[Step]:

@@ -272,3 +272,9 @@ def test_a_host_that_replies_from_two_interfaces_has_no_conflict_while_a_peer_ha
     """A copy took 10.77.0.2. The leader's address is on a macvlan, whose parent also answers the copy's ARP request."""
     report = json.loads(run("report", "--json", str(TEST_DATA / "reported" / "conflict-beside-macvlan.pcap.xz")).out)
     assert [found["servers"] for found in report["findings"] if found["kind"] == "address_conflict"] == [["10.77.0.2"]]
+
+
+def test_peers_that_refuse_connections_but_keep_opening_their_own_may_be_running():
+    """From `health --write` at the leader. The followers have swapped addresses, and listen on the old ones."""
+    line = run("health", str(TEST_DATA / "services" / "addresses-swapped.leader.pcapng.xz")).out
+    assert "the hosts of servers 10.77.0.1 and 10.77.0.2 keep connecting to server 10.77.0.3" in line

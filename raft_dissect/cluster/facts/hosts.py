@@ -209,6 +209,8 @@ class HostView(NamedTuple):
     """Whether the local server receives its own Raft messages, because a peer's address leads back to it."""
     gaps: tuple[PeerGap, ...] = ()
     nat_faults: tuple[NatFault, ...] = ()
+    still_dialling: tuple[ServerName, ...] = ()
+    """The peers whose hosts keep completing TLS handshakes with the local server, while they refuse its connections."""
     drops: tuple[tuple[ServerName, PeerDrops], ...] = ()
     """The segments from and to each peer that the host's kernel has dropped in the last few seconds."""
 

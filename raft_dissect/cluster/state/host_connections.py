@@ -51,6 +51,7 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
         idle_spares=tuple(_idle_spares(view, facts, evidence)),
         awaited=tuple((dict(_awaited(facts, evidence)) | long_stalled).items()),
         long_stalled=tuple(long_stalled),
+        still_dialling=tuple(dict.fromkeys(_still_dialling(view, facts, evidence))),
         is_looped=view.server is not None and exchange_raft(view.server, view.server, evidence),
         statement_waits=_statement_waits(view, facts, evidence),
         seemingly_failing_ns=tuple(
@@ -77,6 +78,17 @@ def _unconnected(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tup
     connected |= {client for client, _, route in evidence.contacts if route.timelines("accepted")}
     remote = {name for host, name in peers.items() if host not in here and not is_loopback(host)}
     return tuple(name for name, _ in facts.listed if name in remote - connected)
+
+
+def _still_dialling(view: HostView, facts: ClusterFacts, evidence: Evidence) -> Iterator[ServerName]:
+    """Yield the peers whose connections span at least a second between their first refusal and their last."""
+    refusals = (lost for lost in facts.unreached if lost.kind == "refused" and not lost.ended)
+    for lost in (lost for lost in refusals if lost.sender == view.server != lost.receiver):
+        secured = evidence.at_port(lost.sender, "secured", lost.receiver)
+        first = secured.first_from(lost.place.time_ns)
+        is_repeated = first and secured.within(first.time_ns + SECOND_NS, lost.last.time_ns)
+        if is_repeated and {*evidence.hosts(lost.sender)}.isdisjoint(evidence.hosts(lost.receiver)):
+            yield lost.receiver
 
 
 def _idle_spares(view: HostView, facts: ClusterFacts, evidence: Evidence) -> Iterator[ServerName]:
