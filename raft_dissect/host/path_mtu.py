@@ -1,6 +1,6 @@
 """Tests whether full-sized TCP segments reach a member. A path that drops them still passes handshakes and heartbeats.
 
-The test is a TLS handshake whose ClientHello is padded to one full-sized segment and a short one. TCP negotiates the
+The test is a TLS handshake whose ClientHello is padded to full-sized segments and a short one. TCP negotiates the
 segment size as it does for Raft, so MSS clamping and path MTU discovery take effect.
 """
 
@@ -21,6 +21,9 @@ _SECONDS = 1.5
 _RETRANSMISSIONS = 3
 _MTUS = range(1280, 16_000)
 """A smaller one would change the window that marks the SYN. A larger one is that of loopback."""
+_ENTRY_BYTES = len(PROBE_PADDING) + 1
+_MIN_ENTRIES = 6
+"""OpenSSL itself pads a ClientHello of under 512 bytes, which hides its size."""
 _MTU_OPTIONS = {socket.AF_INET: (socket.IPPROTO_IP, 14), socket.AF_INET6: (socket.IPPROTO_IPV6, 24)}
 """The socket options IP_MTU and IPV6_MTU."""
 _TCP_INFO = struct.Struct("=24xII36xI28xI16xQ")
@@ -45,9 +48,7 @@ def failing_mtu(
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection.settimeout(_CONNECT_SECONDS)
         connection.connect(address)
-        segment = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG)
-        entries = segment // (len(PROBE_PADDING) + 1)  # each takes a further byte for its length
-        context.set_alpn_protocols(["http/1.1", *[PROBE_PADDING] * entries])
+        _pad(context, connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG))
         with context.wrap_socket(connection, do_handshake_on_connect=False) as secured:
             if not _gets_response(secured):
                 return mtu if _is_stuck(secured) else None
@@ -55,6 +56,16 @@ def failing_mtu(
                 secured.settimeout(_SECONDS)
                 secured.do_handshake()
     return None
+
+
+def _pad(context: ssl.SSLContext, segment: int) -> None:
+    """Make the last segment of the ClientHello short enough for any path. Post-quantum keys alone fill 1,200 bytes."""
+    protocols, hello = ["http/1.1", *[PROBE_PADDING] * _MIN_ENTRIES], ssl.MemoryBIO()
+    context.set_alpn_protocols(protocols)
+    with suppress(ssl.SSLWantReadError):
+        context.wrap_bio(ssl.MemoryBIO(), hello).do_handshake()
+    entries = -hello.pending % segment // _ENTRY_BYTES + 2
+    context.set_alpn_protocols([*protocols, *[PROBE_PADDING] * entries])
 
 
 def _route_mtu(family: socket.AddressFamily, address: tuple[str, int]) -> int:
