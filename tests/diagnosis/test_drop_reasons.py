@@ -70,3 +70,9 @@ def test_drops_that_have_ended_do_not_excuse_a_peer(health):
 def test_a_probe_that_succeeds_clears_the_firewall_but_not_the_servers_cgroup(health, cause, is_blocked):
     line = health(host(2, probes={}), SYNS._replace(cause=cause), FOLLOWING)
     assert ("server node2 cannot connect to server node3" in line) == is_blocked
+
+
+def test_a_captured_response_is_no_working_connection_if_the_firewall_then_drops_it():
+    """The firewall of LXD's node2 opens the cluster's port, but not those of its own connections."""
+    line = run("health", str(TEST_DATA / "services/stateless-firewall.counted.pcapng.xz")).out
+    assert "because the firewall on its host drops the packets" in line

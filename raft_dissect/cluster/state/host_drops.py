@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ServerName
     from raft_dissect.cluster.facts.hosts import Attempts, HostView
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.observed.observations import EvidenceKind
     from raft_dissect.values.host import HostFacts, PeerDrops
 
 _CURRENT_INSPECTIONS = 3
@@ -43,7 +44,9 @@ def _blocks(peer: ServerName, drops: PeerDrops, view: HostView, evidence: Eviden
         return False
     latest = _since(view.earlier[-_CURRENT_INSPECTIONS:][0], view.facts)
     listener, client = (view.server, peer) if drops.is_at_own_port else (peer, view.server)
-    accepted = evidence.at_port(listener, "accepted", client).first_from(evidence.end.time_ns - RECENT_NS)
+    # A capture has inbound SYN-ACKs before they are dropped.
+    success: EvidenceKind = "greeted" if drops.is_inbound and listener == peer else "accepted"
+    accepted = evidence.at_port(listener, success, client).first_from(evidence.end.time_ns - RECENT_NS)
     is_probed = view.responds(listener) and listener == peer and drops.cause != "cgroup"
     return any(found[:-1] == drops[:-1] for found in latest) and not (accepted or is_probed)
 
