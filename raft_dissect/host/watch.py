@@ -13,7 +13,7 @@ import signal
 import socket
 import time
 from collections import deque
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, NoReturn
@@ -23,7 +23,7 @@ from raft_dissect.capture.interfaces.namespaces import has_other_network, networ
 from raft_dissect.capture.interfaces.privileges import drop_privileges
 from raft_dissect.host.addresses import with_addresses
 from raft_dissect.host.conntrack import translations
-from raft_dissect.host.drops.counter import counting
+from raft_dissect.host.drops.counter import DropCounter
 from raft_dissect.host.drops.members import with_drops
 from raft_dissect.host.inspection import inspections
 from raft_dissect.host.load import counters, load_between
@@ -37,7 +37,6 @@ if TYPE_CHECKING:
     from typing import Self
 
     from raft_dissect.capture.detection.servers import LocalServer
-    from raft_dissect.host.drops.counter import DroppedFlow
     from raft_dissect.host.inspection import Target
     from raft_dissect.host.load import Counters
     from raft_dissect.values.host import HostFacts
@@ -124,7 +123,7 @@ def _inspect_repeatedly(
     readings = deque([counters(pid) if pid else None], maxlen=_LOAD_READINGS)
 
     def send(facts: HostFacts, server: LocalServer | None, *, is_first: bool) -> None:
-        translated, flows = translations(_member_ports(facts)) if server else [], dropped()
+        translated, flows = translations(_member_ports(facts)) if server else [], drops.totals()
         drop_privileges(user, is_loaded=True)
         facts = with_addresses(facts._replace(members=resolve(facts.members)) if resolves else facts, server)
         facts = with_drops(with_redirections(facts, server, translated), flows)
@@ -132,15 +131,12 @@ def _inspect_repeatedly(
             parent.sendall(encode_facts(_with_load(facts, server, readings[0])) + b"\n")
         if probes:
             facts = _after_probes(facts._replace(probes=probe(facts.members, api=api)), server)
-            facts = with_drops(facts, dropped())
+            facts = with_drops(facts, drops.totals())
             parent.sendall(encode_facts(_with_load(facts, server, readings[0])) + b"\n")
 
     appends, suspended_at = SlowAppends(), -math.inf
-    dropped: Callable[[], list[DroppedFlow]] = list
-    with network_of(namespace), ExitStack() as stack:
+    with network_of(namespace), DropCounter() as drops:
         for number, (facts, server) in enumerate(inspections(target)):
-            if counts_drops and not number:
-                dropped = stack.enter_context(counting(_member_ports(facts)))
             readings.append(server and counters(server.pid))
             stalls = appends.milliseconds
             process = facts.process and facts.process._replace(slow_appends_ms=stalls)
@@ -149,7 +145,9 @@ def _inspect_repeatedly(
             suspended_at = time.monotonic() if facts.is_paused else suspended_at
             unsuspended = server if time.monotonic() - suspended_at > _SUSPENSION_SECONDS else None
             has_news = partial(_has_news, appends, len(stalls), unsuspended)
-            if not _run_round(job, parent, wait) or wait([parent.fileno()], _PAUSE_SECONDS, has_news):
+            # On a starved host, starting the counter takes seconds, for which the first round must not wait.
+            meanwhile = partial(drops.start, _member_ports(facts) if counts_drops and not number else ())
+            if not _run_round(job, meanwhile, parent, wait) or wait([parent.fileno()], _PAUSE_SECONDS, has_news):
                 return
 
 
@@ -197,11 +195,17 @@ def _wait_and_sample(
     return ready
 
 
-def _run_round(send: Callable[[], None], parent: socket.socket, wait: Callable[[list[int], float], list[int]]) -> bool:
+def _run_round(
+    send: Callable[[], None],
+    meanwhile: Callable[[], None],
+    parent: socket.socket,
+    wait: Callable[[list[int], float], list[int]],
+) -> bool:
     """Run a function in another process until it ends, or until the parent leaves. Return whether it has ended."""
     finished, running = os.pipe()
     child = _forked(send)
     os.close(running)
+    meanwhile()
     has_left = parent.fileno() in wait([parent.fileno(), finished], math.inf)
     os.close(finished)
     if has_left:

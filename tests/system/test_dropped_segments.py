@@ -4,12 +4,12 @@ import os
 import socket
 import subprocess
 import time
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 
 import pytest
 
 from raft_dissect.host.drops import counter
-from raft_dissect.host.drops.counter import counting
+from raft_dissect.host.drops.counter import DropCounter
 from tests.support.rig.needs import has_iptables, may_make_namespaces
 from tests.support.rig.network import EDGE, Network
 
@@ -22,16 +22,16 @@ _TCP_FILTER = "4,48 0 0 23,21 0 1 6,6 0 0 2,6 0 0 0"
 @contextmanager
 def watched(addressing="ipv4"):
     """Yield a network of two hosts, and the function that returns the totals of host 1."""
-    with Network(addressing=addressing) as network, ExitStack() as stack:
+    with Network(addressing=addressing) as network, DropCounter() as drops:
         network.add(1)
         network.add(2)
         with open("/proc/thread-self/ns/net") as own, open(f"/run/netns/{network.namespace(1)}") as other:
             os.setns(other)
             try:
-                totals = stack.enter_context(counting([9000]))
+                drops.start([9000])
             finally:
                 os.setns(own)
-        yield network, totals
+        yield network, drops.totals
 
 
 def dial(network, source, destination, port=9000):

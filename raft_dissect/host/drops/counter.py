@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import socket
 import struct
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -14,7 +14,7 @@ from raft_dissect.host.drops.btf import KernelTypes
 from raft_dissect.util.addresses import canonical
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator
+    from collections.abc import Collection
 
     from raft_dissect.values.host import DropCause
 
@@ -55,21 +55,32 @@ class DroppedFlow(NamedTuple):
     segments: int
 
 
-@contextmanager
-def counting(ports: Collection[int]) -> Iterator[Callable[[], list[DroppedFlow]]]:
-    """Count in the current network namespace, and yield a function that returns the totals. Needs root.
+class DropCounter(ExitStack):
+    """A context manager that needs root. The totals stay empty if the kernel lacks a feature, or forbids tracing."""
 
-    The totals stay empty without `ports`, and if the kernel has no BTF or no drop reasons, or forbids tracing.
-    """
-    with ExitStack() as stack:
-        counts = None
+    def __init__(self) -> None:
+        """A process that is forked after this can read the totals, even if counting starts later."""
+        super().__init__()
+        self._counts: int | None = None
         with suppress(OSError, LookupError):
-            counts = _attach(ports, stack)
-        yield lambda: [] if counts is None else _totals(counts)
+            self._counts = _closed_by(self, bpf.create_map(bpf.LRU_HASH, _FLOW.size, _COUNT.size, _MAX_FLOWS))
+
+    def start(self, ports: Collection[int]) -> None:
+        """Count the segments from or to some ports in the current network namespace. This takes about 0.1 s."""
+        if self._counts is not None and ports:
+            with suppress(OSError, LookupError):
+                _closed_by(self, _attach(ports, self._counts))
+
+    def totals(self) -> list[DroppedFlow]:
+        """Return the counts since the start."""
+        if self._counts is not None:
+            with suppress(OSError):  # before Linux 5.19, reading a map can need root
+                return [_flow(*item) for item in bpf.items(self._counts, _FLOW.size, _COUNT.size, _MAX_FLOWS).items()]
+        return []
 
 
-def _attach(ports: Collection[int], lasting: ExitStack) -> int:
-    """Return the descriptor of the counts. No other map stays open: the layout selects which kernel memory is read."""
+def _attach(ports: Collection[int], counts: int) -> int:
+    """Return the descriptor of the link. No further map stays open: the layout selects which kernel memory is read."""
     types = KernelTypes(_BTF.read_bytes())
     values = types.enumerators("skb_drop_reason")
     reasons = ((f"SKB_DROP_REASON_{name}", cause) for cause, names in enumerate(_REASONS.values()) for name in names)
@@ -79,12 +90,10 @@ def _attach(ports: Collection[int], lasting: ExitStack) -> int:
         "causes": {_NUMBER.pack(values[name]): _NUMBER.pack(cause) for name, cause in reasons if name in values},
         "ports": {port.to_bytes(2): b"\0" for port in ports},
     }
-    counts = _closed_by(lasting, bpf.create_map(bpf.LRU_HASH, _FLOW.size, _COUNT.size, _MAX_FLOWS))
     with ExitStack() as loading:
         maps = {name: _filled_map(items, loading) for name, items in contents.items()}
         code = bpf.linked("host/drops/program.json", {**maps, "counts": counts})["drop"]
-        _closed_by(lasting, bpf.attach(_closed_by(loading, bpf.load(code)), "kfree_skb"))
-    return counts
+        return bpf.attach(_closed_by(loading, bpf.load(code)), "kfree_skb")
 
 
 def _filled_map(items: dict[bytes, bytes], stack: ExitStack) -> int:
@@ -99,12 +108,6 @@ def _filled_map(items: dict[bytes, bytes], stack: ExitStack) -> int:
 def _closed_by(stack: ExitStack, descriptor: int) -> int:
     stack.callback(os.close, descriptor)
     return descriptor
-
-
-def _totals(counts: int) -> list[DroppedFlow]:
-    with suppress(OSError):  # before Linux 5.19, reading a map can need root
-        return [_flow(*item) for item in bpf.items(counts, _FLOW.size, _COUNT.size, _MAX_FLOWS).items()]
-    return []
 
 
 def _flow(key: bytes, count: bytes) -> DroppedFlow:
