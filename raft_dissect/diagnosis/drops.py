@@ -103,8 +103,10 @@ def kernel_filters(view: HostView) -> Iterator[Step]:
     yield from _dropped(view, [cause for cause in _DROPPERS if cause not in _RULES])
 
 
-def _dropped(view: HostView, causes: Iterable[DropCause]) -> Iterator[Step]:
-    for part, action, segments, ends in _droppers(view.drops, causes):
+def _dropped(view: HostView, causes: Collection[DropCause]) -> Iterator[Step]:
+    peers = _droppers([found for found in view.drops if found[0] != view.server], causes)
+    own = _droppers([found for found in view.drops if found[0] == view.server], causes)
+    for part, action, segments, ends in (*peers, *(found._replace(ends="to its own address") for found in own)):
         if view.server is not None and segments >= MIN_LOSSES:
             yield Step(f"{part} on {server(view.server)} just dropped {segments:,} packets {ends}", action)
 

@@ -138,6 +138,9 @@ def _network(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
     elif view.facts.is_loopback_down:
         text = Description("cannot be reached from its own host", "the loopback interface is down")
         yield _finding("no_route", name, text, Advice("run `ip link set lo up`"))
+    elif view.attempts.is_self_blocked and (found := dropper(view, [name])):
+        text = Description(f"cannot be reached from its own host, because {found.part} drops the packets")
+        yield _finding("outbound_rejected", name, text, Advice(found.action))
     elif view.is_looped and not view.misled:  # otherwise the resolver or the address is known
         text = Description("sends its Raft messages to itself", "another member's address leads back to its host")
         yield _finding("misconfigured", name, text, Advice("check the NAT rules and any proxy on its host, and DNS"))

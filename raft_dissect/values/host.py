@@ -195,7 +195,10 @@ class Redirection(NamedTuple):
 
 
 class PeerDrops(NamedTuple):
-    """The TCP segments from or to a member that this host's kernel has dropped since the first inspection."""
+    """The TCP segments from or to a member that this host's kernel has dropped since the first inspection.
+
+    The member may be the local server, to which its own application connects.
+    """
 
     address: str
     cause: DropCause

@@ -76,3 +76,10 @@ def test_a_captured_response_is_no_working_connection_if_the_firewall_then_drops
     """The firewall of LXD's node2 opens the cluster's port, but not those of its own connections."""
     line = run("health", str(TEST_DATA / "services/stateless-firewall.counted.pcapng.xz")).out
     assert "because the firewall on its host drops the packets" in line
+
+
+def test_a_leader_whose_firewall_drops_loopback_traffic_is_named_although_its_peers_reach_it():
+    """Its application cannot connect to it. The other members run their probes at the same time."""
+    line = run("health", str(TEST_DATA / "services/loopback-filtered.pcapng.xz")).out
+    assert line.startswith("degraded")
+    assert "server 10.77.0.3 cannot be reached from its own host, because the firewall drops the packets" in line

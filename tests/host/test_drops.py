@@ -56,6 +56,10 @@ def test_both_directions_of_both_connections_belong_to_the_peer(flow, is_inbound
     assert drops(*flow) == (PeerDrops(PEER.address, "firewall", is_inbound, is_at_own_port, True, 4),)
 
 
-@pytest.mark.parametrize("flow", [(9, 1, 9001, True), (9, 2, 9002, True), (1, 1, 9001, True), (2, 1, 9002, True)])
-def test_strangers_guests_the_own_address_and_other_services_are_left_out(flow):
+@pytest.mark.parametrize("flow", [(9, 1, 9001, True), (9, 2, 9002, True), (1, 1, 9002, True), (2, 1, 9002, True)])
+def test_strangers_guests_and_other_services_are_left_out(flow):
     assert drops(*flow) == ()
+
+
+def test_the_applications_connections_to_its_own_server_belong_to_that_server():
+    assert [found.address for found in drops(1, 1, 9001, True)] == [OWN.address]

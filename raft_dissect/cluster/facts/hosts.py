@@ -88,6 +88,8 @@ class Attempts(NamedTuple):
     intercepted: tuple[ServerName, ...] = ()
     """The peers that all fail in the same way after accepting a connection, so that a proxy may answer for them."""
     interception: FailedSession = "closed"
+    is_self_blocked: bool = False
+    """Whether the host drops the handshakes with which it connects to its own server, as the application does."""
 
     @property
     def unsent(self) -> tuple[ServerName, ...]:

@@ -25,11 +25,14 @@ def recent_drops(view: HostView) -> Iterator[PeerDrops]:
 
 
 def with_dropped_handshakes(attempts: Attempts, view: HostView, evidence: Evidence) -> Attempts:
-    """Add the peers with which no connection opens, because the host keeps dropping the handshakes."""
+    """Add the members with which no connection opens, because the host keeps dropping the handshakes."""
     blocked = [(name, drops) for name, drops in view.drops if _blocks(name, drops, view, evidence)]
+    is_self_blocked = any(name == view.server for name, _ in blocked)
+    blocked = [found for found in blocked if found[0] != view.server]
     inbound = (name for name, drops in blocked if drops.is_at_own_port)
     dialled = [(name, drops.is_inbound) for name, drops in blocked if not drops.is_at_own_port]
     return attempts._replace(
+        is_self_blocked=is_self_blocked,
         failing=tuple(dict.fromkeys((*attempts.failing, *inbound))),
         ignored=tuple(dict.fromkeys((*attempts.ignored, *(name for name, is_response in dialled if is_response)))),
         dropped_locally=tuple(
@@ -40,10 +43,10 @@ def with_dropped_handshakes(attempts: Attempts, view: HostView, evidence: Eviden
 
 def _blocks(peer: ServerName, drops: PeerDrops, view: HostView, evidence: Evidence) -> bool:
     """Whether drops of handshakes go on, and none succeeds. Only a cgroup's filter spares the probes."""
-    if view.server is None or not drops.is_handshake or drops.segments < MIN_REFUSALS:
+    if (own := view.server) is None or not drops.is_handshake or drops.segments < MIN_REFUSALS:
         return False
     latest = _since(view.earlier[-_CURRENT_INSPECTIONS:][0], view.facts)
-    listener, client = (view.server, peer) if drops.is_at_own_port else (peer, view.server)
+    listener, client = (own, peer) if drops.is_at_own_port else (peer, own)
     # A capture has inbound SYN-ACKs before they are dropped.
     success: EvidenceKind = "greeted" if drops.is_inbound and listener == peer else "accepted"
     accepted = evidence.at_port(listener, success, client).first_from(evidence.end.time_ns - RECENT_NS)

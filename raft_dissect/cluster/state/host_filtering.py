@@ -75,9 +75,12 @@ def _with_rejections(
 def _answered_after_all(
     view: HostView, facts: ClusterFacts, observations: Observations
 ) -> Iterator[tuple[ServerName, bool]]:
-    """Yield the members whose responses reached this host but not the probe, and whether the host discarded them."""
+    """Yield the peers whose responses reached this host but not the probe, and whether the host discarded them.
+
+    The local server's responses may be to the probes of other hosts.
+    """
     probes = observations.probes
-    for name, probe in view.probes:
+    for name, probe in (found for found in view.probes if found[0] != view.server):
         target = *probe_target(name, facts), view.place.time_ns
         if probe.outcome in ("stalled", "timeout") and (captured := probes.answered(*target)):
             yield name, captured.is_ignored

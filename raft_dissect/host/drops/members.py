@@ -32,14 +32,18 @@ def with_drops(facts: HostFacts, flows: Sequence[DroppedFlow]) -> HostFacts:
 
 
 def peer_drops(facts: HostFacts, flows: Sequence[DroppedFlow], local: Collection[str]) -> tuple[PeerDrops, ...]:
-    """Return the totals for each peer, direction and cause. `local` has the addresses of this host."""
+    """Return the totals for each member, direction and cause. `local` has the addresses of this host.
+
+    The local server is among the members, because its application connects to its address.
+    """
     if facts.own is None:
         return ()
     totals: Counter[tuple[str, DropCause, bool, bool, bool]] = Counter()
-    for flow in (flow for flow in flows if (flow.source in local) != (flow.destination in local)):
+    for flow in (flow for flow in flows if flow.source in local or flow.destination in local):
         is_inbound = flow.destination in local
         remote, is_at_own_port = flow.source if is_inbound else flow.destination, is_inbound == flow.is_to_port
-        for peer in (member for member in facts.members if remote in map(canonical, ip_addresses(member))):
+        candidates = [facts.own] if remote in local else facts.members
+        for peer in (member for member in candidates if remote in map(canonical, ip_addresses(member))):
             if flow.port == port_number((facts.own if is_at_own_port else peer).address):
                 totals[peer.address, flow.cause, is_inbound, is_at_own_port, flow.is_handshake] += flow.segments
     return tuple(PeerDrops(*key, segments) for key, segments in totals.most_common(_MAX_DROPS))

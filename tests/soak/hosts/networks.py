@@ -81,6 +81,13 @@ def network_policy(lab: Lab) -> None:
     lab.expect_later(Truth([DEGRADED], [victim], "a tc filter on its host"))
 
 
+def filtered_loopback(lab: Lab) -> None:
+    """The leader's firewall admits its peers, but not its own application."""
+    leader = lab.members[0]
+    lab.network.firewall(leader, "-i", "lo", "-j", "DROP")
+    lab.expect_later(Truth([DEGRADED], [leader], "from its own host, because the firewall"), [leader])
+
+
 def _close_connections(lab: Lab, host: int, port: int) -> None:
     """Listen like a proxy whose backend is down."""
     listener = lab.situation.cleanup.enter_context(lab.network.socket(host))

@@ -333,6 +333,7 @@ SCENARIOS = {
     "small-mtu-ipv6": Scenario(networks.small_mtu, products=_GO, surroundings=Surroundings(addressing="ipv6")),
     "small-port-mtu": Scenario(networks.small_port_mtu, loaded=True),
     "small-leader-mtu": Scenario(networks.small_leader_mtu, surroundings=Surroundings(write_bytes=6000), loaded=True),
+    "filtered-loopback": Scenario(networks.filtered_loopback),
     "network-policy": Scenario(networks.network_policy),
     "stateless-firewall": Scenario(networks.stateless_firewall),
     "proxy-without-backend": Scenario(networks.proxy_without_backend),
