@@ -106,8 +106,10 @@ def kernel_filters(view: HostView) -> Iterator[Step]:
 def _dropped(view: HostView, causes: Collection[DropCause]) -> Iterator[Step]:
     peers = _droppers([found for found in view.drops if found[0] != view.server], causes)
     own = _droppers([found for found in view.drops if found[0] == view.server], causes)
+    named = set()
     for part, action, segments, ends in (*peers, *(found._replace(ends="to its own address") for found in own)):
-        if view.server is not None and segments >= MIN_LOSSES:
+        if view.server is not None and segments >= MIN_LOSSES and part not in named:
+            named.add(part)
             yield Step(f"{part} on {server(view.server)} just dropped {segments:,} packets {ends}", action)
 
 

@@ -83,3 +83,10 @@ def test_a_leader_whose_firewall_drops_loopback_traffic_is_named_although_its_pe
     line = run("health", str(TEST_DATA / "services/loopback-filtered.pcapng.xz")).out
     assert line.startswith("degraded")
     assert "server 10.77.0.3 cannot be reached from its own host, because the firewall drops the packets" in line
+
+
+def test_a_rule_that_also_drops_the_hosts_own_packets_is_mentioned_once(tmp_path):
+    drops = DATA, DATA._replace(address=address(1))
+    items = [inspected(host(1)), *LEADING, inspected(host(1, drops=drops), 10)]
+    (tmp_path / "check.pcapng").write_bytes(b"".join(pcapng_file(items, 1)))
+    assert run("health", str(tmp_path / "check.pcapng")).out.count("just dropped") == 1
