@@ -90,3 +90,9 @@ def test_a_rule_that_also_drops_the_hosts_own_packets_is_mentioned_once(tmp_path
     items = [inspected(host(1)), *LEADING, inspected(host(1, drops=drops), 10)]
     (tmp_path / "check.pcapng").write_bytes(b"".join(pcapng_file(items, 1)))
     assert run("health", str(tmp_path / "check.pcapng")).out.count("just dropped") == 1
+
+
+def test_an_anonymized_capture_keeps_the_reason_but_not_the_peers_address(tmp_path):
+    shared = tmp_path / "shared.pcapng"
+    run("anonymize", str(TEST_DATA / "services/tc-filter.pcapng.xz"), str(shared))
+    assert (b"10.77." in shared.read_bytes(), "a tc filter" in run("health", str(shared)).out) == (False, True)
