@@ -98,6 +98,7 @@ _ALWAYS = {
         "moved-beside-spare",
     ),
     "drops": (
+        "state-lost.large-segment",
         "drops-long-packets",
         "s9-canon0.18.1+cowsql",
         "clocks-differ.old-leader",

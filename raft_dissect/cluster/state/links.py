@@ -180,18 +180,20 @@ def _is_selective(outage: Outage, evidence: Evidence) -> bool:
     # The link may have recovered long before the last retransmission, but not before the last SYN.
     last = max((failure.last for failure in outage.of_kind("unanswered")), default=outage.first)
     last_ns = last.time_ns - thresholds.TOGETHER_NS if outage.ended else evidence.end.time_ns
-    if evidence.drops.within(first_ns - thresholds.RETRY_NS, last_ns):
-        return False  # retransmitted data looks new after a gap in the capture
-    if _has_vanished_since(outage, evidence):
+    dropped = evidence.drops.within(first_ns - thresholds.RETRY_NS, last_ns)
+    if dropped is not None:  # retransmitted data looks new after a gap in the capture
+        last_ns = dropped.time_ns
+    if (dropped and last_ns <= first_ns) or _has_vanished_since(outage, evidence):
         return False
     sender, receiver = outage.sender, outage.receiver
     served = evidence.fresh_responses(sender, receiver).within(first_ns, last_ns)
     # The sender's own response may be lost like its attempts. Only the next request shows that it has arrived.
-    if served and evidence.at_port(sender, "sent", receiver).first_from(served.time_ns + 1):
+    request = served and evidence.at_port(sender, "sent", receiver).first_from(served.time_ns + 1)
+    if request and (dropped is None or request < dropped):
         return True
     refused = evidence.at_port(receiver, "refused", sender) | evidence.at_port(sender, "refused", receiver)
     answered = evidence.fresh_responses(receiver, sender) | refused
-    return answered.within(first_ns, last_ns) is not None or _raft_flows(outage, evidence)
+    return answered.within(first_ns, last_ns) is not None or (not dropped and _raft_flows(outage, evidence))
 
 
 def _has_vanished_since(outage: Outage, evidence: Evidence) -> bool:
