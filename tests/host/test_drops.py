@@ -63,3 +63,9 @@ def test_strangers_guests_and_other_services_are_left_out(flow):
 
 def test_the_applications_connections_to_its_own_server_belong_to_that_server():
     assert [found.address for found in drops(1, 1, 9001, True)] == [OWN.address]
+
+
+def test_drops_towards_another_server_on_the_same_host_are_not_those_of_the_own_address():
+    neighbour = Member("10.0.0.2:9001", "voter")
+    flow = DroppedFlow("10.0.0.1", "10.0.0.2", 9001, True, True, "firewall", 4)
+    assert peer_drops(HostFacts((OWN, neighbour), own=OWN), [flow], {"10.0.0.1", "10.0.0.2"}) == ()

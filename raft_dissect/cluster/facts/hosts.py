@@ -214,7 +214,7 @@ class HostView(NamedTuple):
     still_dialling: tuple[ServerName, ...] = ()
     """The peers whose hosts keep completing TLS handshakes with the local server, while they refuse its connections."""
     drops: tuple[tuple[ServerName, PeerDrops], ...] = ()
-    """The segments from and to each peer that the host's kernel has dropped in the last few seconds."""
+    """The segments from and to each member that the host's kernel has dropped in the last few seconds."""
 
     @property
     def redirected(self) -> tuple[ServerName, ...]:

@@ -97,7 +97,7 @@ def _attach(ports: Collection[int], counts: int) -> int:
 
 
 def _filled_map(items: dict[bytes, bytes], stack: ExitStack) -> int:
-    """Raises OSError without any item."""
+    """Return the descriptor of a new hash map. Raises OSError if `items` is empty."""
     key_size, value_size = (max(map(len, part), default=0) for part in (items, items.values()))
     descriptor = _closed_by(stack, bpf.create_map(bpf.HASH, key_size, value_size, len(items)))
     for key, value in items.items():

@@ -42,7 +42,9 @@ def peer_drops(facts: HostFacts, flows: Sequence[DroppedFlow], local: Collection
     for flow in (flow for flow in flows if flow.source in local or flow.destination in local):
         is_inbound = flow.destination in local
         remote, is_at_own_port = flow.source if is_inbound else flow.destination, is_inbound == flow.is_to_port
-        candidates = [facts.own] if remote in local else facts.members
+        candidates = facts.members
+        if remote in local:  # only the listening end shows which of this host's servers is meant
+            remote, candidates = flow.destination if flow.is_to_port else flow.source, (facts.own,)
         for peer in (member for member in candidates if remote in map(canonical, ip_addresses(member))):
             if flow.port == port_number((facts.own if is_at_own_port else peer).address):
                 totals[peer.address, flow.cause, is_inbound, is_at_own_port, flow.is_handshake] += flow.segments
