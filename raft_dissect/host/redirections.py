@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from contextlib import closing
 from typing import TYPE_CHECKING
 
-from raft_dissect.capture.interfaces.netlink import RouteSocket
 from raft_dissect.capture.processes.finding import WILDCARDS
 from raft_dissect.host.probes import ip_addresses
+from raft_dissect.host.routes import local_hosts
 from raft_dissect.util.addresses import canonical, port_number
 from raft_dissect.values.host import Redirection
 
@@ -28,9 +27,7 @@ def with_redirections(facts: HostFacts, server: LocalServer | None, translations
     """Add the redirections. Call this in the server's network namespace, after `with_addresses`."""
     if server is None or not translations:
         return facts
-    with closing(RouteSocket()) as routes:
-        hosts = {host for found in translations for host in (found.source, found.new_source, found.target.host)}
-        local = {host for host in hosts if (route := routes.route(host)) and route.is_local}
+    local = local_hosts(host for found in translations for host in (found.source, found.new_source, found.target.host))
     return facts._replace(redirections=redirections(facts, server, translations, local))
 
 

@@ -3,21 +3,27 @@
 from __future__ import annotations
 
 from collections import Counter
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import cache
 from typing import TYPE_CHECKING
 
-from raft_dissect.capture.interfaces.netlink import LOOPBACK_INDEX
+from raft_dissect.capture.interfaces.netlink import LOOPBACK_INDEX, RouteSocket
 from raft_dissect.host.cards import cards, has_carrier
 from raft_dissect.host.counters import conntrack_percent, kernel_counters
 from raft_dissect.host.probes import ip_addresses
 from raft_dissect.util.addresses import MAC_BYTES, canonical
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
-    from raft_dissect.capture.interfaces.netlink import Link, Neighbour, RouteSocket
+    from raft_dissect.capture.interfaces.netlink import Link, Neighbour
     from raft_dissect.values.host import HostFacts
+
+
+def local_hosts(hosts: Iterable[str]) -> set[str]:
+    """Return those IP addresses that lead to the current network namespace itself."""
+    with closing(RouteSocket()) as routes:
+        return {host for host in {*hosts} if (route := routes.route(host)) and route.is_local}
 
 
 def with_routes(facts: HostFacts, routes: RouteSocket, own_hosts: Sequence[str]) -> HostFacts:

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from contextlib import closing
 from typing import TYPE_CHECKING
 
-from raft_dissect.capture.interfaces.netlink import RouteSocket
 from raft_dissect.host.probes import ip_addresses
+from raft_dissect.host.routes import local_hosts
 from raft_dissect.util.addresses import canonical, port_number
 from raft_dissect.values.host import PeerDrops
 
@@ -25,9 +24,7 @@ def with_drops(facts: HostFacts, flows: Sequence[DroppedFlow]) -> HostFacts:
     """Add the drops. Call this in the server's network namespace, after `with_addresses`."""
     if not flows:
         return facts
-    with closing(RouteSocket()) as routes:
-        hosts = {host for flow in flows for host in (flow.source, flow.destination)}
-        local = {host for host in hosts if (route := routes.route(host)) and route.is_local}
+    local = local_hosts(host for flow in flows for host in (flow.source, flow.destination))
     return facts._replace(drops=peer_drops(facts, flows, local))
 
 
