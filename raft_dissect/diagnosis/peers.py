@@ -8,13 +8,23 @@ from raft_dissect.cluster.facts import LeaderUnknown
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.leadership.timeouts import MAX_HEARTBEATS
 from raft_dissect.cluster.state.health import health
-from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum, quorum_out_of_reach
 from raft_dissect.cluster.thresholds import IN_FLIGHT_NS
 from raft_dissect.diagnosis.addresses import unresolved_members
 from raft_dissect.diagnosis.blocked import exclusions
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.missing import STATES, seconds_of
-from raft_dissect.diagnosis.words import bring_back, capital, listed, seconds_between, seen_from, server, servers
+from raft_dissect.diagnosis.words import (
+    bring_back,
+    capital,
+    hosts_of,
+    listed,
+    no_recovery,
+    seconds_between,
+    seen_from,
+    server,
+    servers,
+)
 from raft_dissect.util.references import reference
 from raft_dissect.util.units import NEVER_NS, duration
 from raft_dissect.values import Place
@@ -142,7 +152,7 @@ def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
         severity="problem" if len(lost.names + lost.blocked) > 1 else "warning",
         kind="peers_down",
         description=Description(f"no leader is visible {seen_from(facts)}", lost.text(is_ongoing=True), context=hedge),
-        advice=_advice(lost, found.members, observers),
+        advice=_advice(facts, lost, found.members, observers),
         servers=(*observers, *lost.suspects),
         evidence=sorted([*(absence.place for absence in missing), *(place for _, place in lost.vacant)]),
     )
@@ -210,7 +220,7 @@ def _campaign(facts: ClusterFacts, asked: Election, last: Place, ended: Place | 
     )
 
 
-def _advice(lost: _Lost, members: Quorum, observers: Sequence[ServerName]) -> Advice:
+def _advice(facts: ClusterFacts, lost: _Lost, members: Quorum, observers: Sequence[ServerName]) -> Advice:
     elsewhere = "The others may have a leader that this capture cannot see."
     if not lost.missing and not lost.blocked:
         return Advice("run `sudo raft-dissect health --probe` on a member", elsewhere)
@@ -220,7 +230,10 @@ def _advice(lost: _Lost, members: Quorum, observers: Sequence[ServerName]) -> Ad
     if lost.blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in lost.missing):
         return Advice(f"check {_own_side(observers)} first, then {servers(lost.suspects)}", elsewhere)
     voters = [absence for absence in lost.missing if absence.server not in members.others]
-    return Advice(bring_back(members._replace(missing=tuple(voters or lost.missing))))
+    members = members._replace(missing=tuple(voters or lost.missing))
+    if unreached := quorum_out_of_reach(facts, members):
+        return Advice(f"check {hosts_of(unreached)}, and the network; {no_recovery(unreached)}")
+    return Advice(bring_back(members))
 
 
 def past_silences(facts: ClusterFacts) -> Iterator[Finding]:

@@ -22,7 +22,7 @@ from raft_dissect.diagnosis.black_holes import black_holes
 from raft_dissect.diagnosis.blocked import exclusions, for_overflow
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.handshakes import interception, other_program
-from raft_dissect.diagnosis.words import listed, quorum_impact, server, servers
+from raft_dissect.diagnosis.words import hosts_of, listed, no_recovery, quorum_impact, server, servers
 from raft_dissect.util.addresses import is_loopback, split
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import SECOND_NS, duration
@@ -224,16 +224,23 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
         doubt = "" if found.state == "no_leader" else f" unless {otherwise}"
         fault = "gets no response from" if failed == unreached else "cannot connect to"
         summary = f"{_origin(view)} {fault} {servers(failed)}, so quorum is lost{doubt}"
-        hosts = f"the host{'s' * (len(failed) > 1)} of {servers(failed)}"
-        suspects = [hosts, "this member's link, routes and firewall"]
-        is_own = is_silent and len(failed) >= USUAL_VOTERS  # so many hosts rarely fail together
-        action = "check " + ", then ".join(reversed(suspects) if is_own else suspects)
-        return _warning("probe_failed", [view.server], Description(summary), Advice(action))
+        action = _for_isolation(failed, is_silent=is_silent)
+        beyond = [name for name in unreached if name in voters]
+        advice = Advice(f"{action}; {no_recovery(beyond)}" if len(beyond) >= majority(len(voters)) else action)
+        return _warning("probe_failed", [view.server], Description(summary), advice)
     if not is_silent or (has_leader(facts, view) and len(peers) == 1):
         return None
     summary = f"{_origin(view)} cannot connect to any other member"
     text = Description(summary, f"the probes of {servers(unreached)} failed")
     return _warning("probe_failed", [view.server], text, Advice("check its own link and firewall, and then the others"))
+
+
+def _for_isolation(failed: Sequence[ServerName], *, is_silent: bool) -> str:
+    """Return the action for a member that reaches too few others. Unless all are silent, its own link works."""
+    path = "this member's link, routes and firewall" if is_silent else "the routes and firewalls on the path"
+    suspects = [hosts_of(failed), path]
+    is_own = is_silent and len(failed) >= USUAL_VOTERS  # so many hosts rarely fail together
+    return "check " + ", then ".join(reversed(suspects) if is_own else suspects)
 
 
 def _sees_moved_peer(facts: ClusterFacts, own: ServerName) -> bool:

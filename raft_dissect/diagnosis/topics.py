@@ -70,8 +70,9 @@ TOPICS: dict[str, Topic] = {
         (
             Step("Start the voters that are down, or repair the network to them. The cluster then elects a leader."),
             Step(
-                "Continue only if a majority of the voters is permanently lost, and then complete every step. Writes "
-                "that only the lost voters stored are gone. Never let a lost member return with its old data."
+                "Continue only if a majority of the voters is permanently lost, and then complete every step. "
+                "Unreachable voters may have a leader behind a partition: check on their consoles that they are off. "
+                "Writes that only the lost voters stored are gone. Never let a lost member return with its old data."
             ),
             Step(
                 "Stop every surviving member, including stand-bys and spares. On each, back up the data directory "

@@ -125,8 +125,14 @@ def test_a_follower_points_out_that_its_id_is_not_the_listed_one():
     assert "another id at this member's address" in line("wrong-id")
 
 
-def test_a_voter_that_was_off_before_the_check_is_not_dated_to_its_start():
-    assert line("sole-voter-off").startswith("no leader: ")
+def test_a_voter_that_was_down_before_the_check_is_not_dated_to_its_start():
+    assert line("sole-voter-down").startswith("no leader: ")
+
+
+def test_a_spare_cannot_tell_whether_the_only_voter_is_off_or_leads_behind_a_partition():
+    said = line("sole-voter-off")
+    assert said.startswith("unknown: server 10.77.0.2 gets no response from server 10.77.0.1, so quorum is lost unless")
+    assert "force no recovery until you know that it is off" in said
 
 
 def test_a_check_ends_once_a_write_has_succeeded():

@@ -8,7 +8,7 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
-from tests.drills.plan import PRODUCTS, SCENARIOS, VARIATIONS, draw, vary
+from tests.drills.plan import PRODUCTS, SCENARIOS, SPLIT, VARIATIONS, draw, vary
 from tests.drills.situations import SITUATIONS
 
 
@@ -69,7 +69,7 @@ def _parser() -> argparse.ArgumentParser:
     record.add_argument("--list", action="store_true", help="print the names of the recordings and exit")
     faults = record.add_mutually_exclusive_group()
     faults.add_argument(
-        "--fault", choices=(*SCENARIOS, *SITUATIONS), help="inflict this fault (default: drawn from the seed)"
+        "--fault", choices=(*SCENARIOS, SPLIT, *SITUATIONS), help="inflict this fault (default: drawn from the seed)"
     )
     faults.add_argument(
         "--situations", dest="fault", action="store_const", const="situation", help="draw from the situations"

@@ -134,7 +134,7 @@ def _in_state(scene: Scene, health: Json) -> Iterator[str]:
         yield "degraded in a healthy cluster"
     if state == "degraded" and scene.situation and _is_over(scene):
         yield "degraded, although the situation is over"
-    if state == "no_leader" and not _may_miss_leader(scene) and timeline.steady_leader(since, scene.now):
+    if state == "no_leader" and timeline.steady_leader(since, scene.now):
         yield "no leader"
     tolerance = max(timeline.tolerance(moment, INTERMITTENT) for moment in _recent(scene))
     if (health["may_fail"] or 0) > max(tolerance, 0):

@@ -64,8 +64,11 @@ class Saboteur:
 
     def _inflict(self, step: Step, victims: Sequence[int]) -> None:
         start = time.time()
-        for victim in victims:
-            self._begin(step, victim)
+        if step.together:
+            self._network.split(victims)
+        else:
+            for victim in victims:
+                self._begin(step, victim)
         mutual = step.mutual and step.kind == "blackhole"
         fault = Fault(kind=step.kind, victims=list(victims), start=start, in_effect=time.time(), mutual=mutual)
         self.faults.append(fault)

@@ -36,6 +36,8 @@ _VICTIMS = {
     "blackhole": _ONE,
 }
 SCENARIOS = ("none", *_VICTIMS, "rolling", "ending", "double")
+SPLIT = "split"
+"""A partition whose smaller side has a voter and one or two stand-bys. It is not part of the ordinary draw."""
 ADDRESS_FAULTS = ("address-changed", "virtual-address", "duplicate-address")
 """The situations that work with every product and in all surroundings, and are part of the ordinary draw."""
 _SCENARIO_DECK = (*SCENARIOS, "kill", *ADDRESS_FAULTS)
@@ -76,6 +78,8 @@ class Step:
     """Duration; None if it lasts to the end of the recording."""
     mutual: bool = False
     """Whether the peers of a `blackhole` victim have such a route too, so that no packet is sent at all."""
+    together: bool = False
+    """Whether the victims of a `partition` still reach each other, like the hosts of one site."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -145,7 +149,7 @@ def draw(seed: int, *, product: str | None = None, scenario: str | None = None, 
         return _draw_situation(seed, scenario, product or (drawn if scenario in ADDRESS_FAULTS else None), has_incus)
     chance = random.Random(f"plan {seed}")
     steps = _steps(scenario, seed, chance)
-    needs_standby = any(step.whom == "standby" for step in steps)
+    needs_standby = any(step.whom.endswith(("standby", "site")) for step in steps)
     return Plan(
         seed=seed,
         product=product or drawn,
@@ -246,6 +250,8 @@ VARIATIONS = {
 
 def _fewest_members(plan: Plan) -> int:
     """The size of the smallest cluster that can have the faults of a plan."""
+    if plan.scenario == SPLIT:
+        return _VOTERS + 1
     if plan.scenario == "double" or plan.scenario in ADDRESS_FAULTS:
         return _VOTERS
     return 1 if all(step.kind in _PROCESS_FAULTS for step in plan.steps) else 2
@@ -301,6 +307,9 @@ def _steps(scenario: str, seed: int, chance: random.Random) -> tuple[Step, ...]:
         case "ending":
             kind = chance.choice(_ENDING)
             return (Step(kind, chance.choice(_ONE), seconds=chance.uniform(12, 24), mutual=mutual),)
+        case "split":
+            seconds = chance.uniform(18, 30) if chance.random() < 0.3 else None
+            return (Step("partition", chance.choice(("leader-site", "follower-site")), seconds=seconds, together=True),)
         case "double":
             kinds, whom = chance.sample(_COMBINED, 2), chance.choice(_PAIRS)
             return Step(kinds[0], whom[0]), Step(kinds[1], whom[1], delay=chance.uniform(0, 2))

@@ -183,6 +183,8 @@ class _Drill:
             "other-follower": followers[1:],
             "followers": followers,
             "leader-and-voter": [roles.leader, *followers[:1]],
+            "leader-site": [roles.leader, *roles.standbys[:2]],
+            "follower-site": [*followers[:1], *roles.standbys[:2]],
             "standby": self._shuffled(roles.standbys)[:1],
             "non-voter": [host for host in self._network.hosts if host not in roles.voters][:1],
             "all": self._shuffled(self._network.hosts),

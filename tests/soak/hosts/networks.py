@@ -65,6 +65,14 @@ def route_through_tunnel(lab: Lab) -> None:
             _shell(lab, host, f"ip route add {lab.network.ip(peer)} via {lab.network.ip(_HUB)}")
 
 
+def split_sites(lab: Lab) -> None:
+    """A voter and both stand-bys lose the link to the other two voters, which keep their leader."""
+    minority = lab.members[2:]
+    lab.network.split(minority)
+    clock.sleep(30)
+    lab.expect_later(Truth([DEGRADED], minority, "force no recovery"), [*minority[:2], lab.members[0]])
+
+
 def stateless_firewall(lab: Lab) -> None:
     """A follower's firewall opens the cluster's port, but drops the responses to its own connections."""
     victim = lab.members[2]

@@ -311,6 +311,7 @@ SCENARIOS = {
     "partial-restart": Scenario(partial_restart, 6),
     "listener-gone": Scenario(listener_gone, 5),
     "removed": Scenario(removed, 4),
+    "split-sites": Scenario(networks.split_sites, 5),
     "no-voters": Scenario(no_voters, 4),
     "damaged-snapshot": Scenario(damaged_snapshot, situation=_FrequentSnapshots, loaded=True),
     "name-gone": Scenario(name_gone, surroundings=Surroundings(addressing="names-ipv4")),

@@ -247,6 +247,15 @@ class Network:
                 cut(one, other)
                 cut(other, one)
 
+    def split(self, group: Collection[int]) -> None:
+        """Partition a group from the others in the network itself, so that no host's firewall shows it."""
+        if not self._has_subnets:
+            self.partition(group, "bridge" if self.switch is None else "")
+            return
+        for ends in itertools.product(group, {*self._hosts} - {*group}):
+            for source, destination in itertools.permutations(ends):
+                self.firewall(0, "-s", self.ip(source), "-d", self.ip(destination), "-j", "DROP", chain="FORWARD")
+
     def cut(self, source: int, destination: int) -> None:
         """Drop all packets from one host to another, in this direction only."""
         if self.switch is None:
@@ -290,9 +299,10 @@ class Network:
         lines = [line for host in joined for line in self._joined(self.port(host), self._bridge(host))]
         self._ip(self.hub, lines + [f"link set {self.port(host)} up" for host in joined])
         if has_iptables():
-            for host in self._hosts:
-                self._run(host, "iptables", "-F")
-                self._run(host, "ip6tables", "-F")
+            for program in ("iptables", "ip6tables"):
+                self._run(0, program, "-F", "FORWARD")
+                for host in self._hosts:
+                    self._run(host, program, "-F")
 
     # Set-up
 

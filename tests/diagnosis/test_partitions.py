@@ -1,0 +1,45 @@
+"""Partitions in the network that leave several members on each side, as `health --write` recorded them.
+
+In `split`, voter 10.77.0.3 and the stand-bys .4 and .5 are on a switch of their own. Voters .1 and .2 keep their
+leader, and their writes succeed. In `split.former-leader`, LXD's node1 reaches only the stand-bys, and node2 leads.
+"""
+
+import pytest
+
+from tests.support.build.hosts import host, write_inspected
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+FIVE = (*("voter",) * 3, "standby", "standby")
+MINORITY = ("split.voter", "split.standby", "split.probed", "split.former-leader")
+
+
+def output(command, name):
+    return " ".join(run(command, str(TEST_DATA / f"services/{name}.pcapng.xz")).out.split())
+
+
+@pytest.mark.parametrize("name", MINORITY)
+def test_the_smaller_side_does_not_claim_that_the_cluster_has_no_leader(name):
+    assert output("health", name).startswith("unknown: ")
+    assert "No leader for" not in output("report", name)
+
+
+@pytest.mark.parametrize("name", MINORITY)
+def test_the_smaller_side_is_warned_against_a_recovery(name):
+    line = output("health", name)
+    assert "force no recovery until you know that they are off" in line
+    assert "says `no leader`" not in line  # its own stand-bys would have confirmed that
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "state"),
+    [
+        ("refused", "refused", "no leader"),
+        ("unreachable", "unreachable", "unknown"),
+        ("timeout", "rejected", "unknown"),
+    ],
+)
+def test_only_voters_that_are_seen_to_be_stopped_prove_that_quorum_is_lost(tmp_path, first, second, state):
+    line = run("health", write_inspected(tmp_path, host(3, FIVE, probes={1: first, 2: second}))).out
+    assert line.startswith(state)
+    assert ("force no recovery" in line) == (state == "unknown")
