@@ -164,6 +164,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         has_proxy=facts.process.has_proxy,
         listen_queue=facts.process.listen_queue,
         snapshots=facts.process.snapshots,
+        restarts_ns=facts.process.restarts_ns,
         histories=tuple(peer._replace(address=pseudonym(peer.address)) for peer in facts.process.histories),
         idle_spares=tuple(map(pseudonym, facts.process.idle_spares)),
         gaps=tuple(gap._replace(address=pseudonym(gap.address)) for gap in facts.process.gaps),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.facts.hosts import YOUNG_SECONDS
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.thresholds import RETRY_NS
 from raft_dissect.diagnosis.blocked import exclusions, rejections_on_path
@@ -12,9 +11,10 @@ from raft_dissect.diagnosis.drops import kernel_faults, kernel_filters
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.histories import past_trouble
 from raft_dissect.diagnosis.probes import leave_loopback
+from raft_dissect.diagnosis.uptimes import past_restarts
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.util.addresses import split
-from raft_dissect.util.units import SECOND_NS, duration
+from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
@@ -41,6 +41,7 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     yield from _aborted_handshakes(view, view.server, named)
     yield from _missed_probes(facts, view, view.server, named)
     yield from past_trouble(facts, view, named)
+    yield from past_restarts(view)
     if process.has_proxy:
         yield Step(
             f"{name} runs with an HTTPS proxy that does not exempt all members",
@@ -73,15 +74,6 @@ def slow_peers(view: HostView) -> Iterator[Step]:
             f"TCP round-trip time from {server(view.server)} to {servers(peers)} is {duration(min(seconds))}",
             f"check the distance, and whether a link is saturated, at {whose}",
         )
-
-
-def short_uptimes(facts: ClusterFacts) -> Iterator[str]:
-    """Yield the inspected servers that started recently. Nothing else shows the slow restart loop of a sole voter."""
-    for view in facts.hosts:
-        if view.server is not None and view.facts.process is not None and not view.facts.oom_kills:
-            seconds = (view.place.time_ns - view.facts.process.started_ns) / SECOND_NS
-            if 0 < seconds <= YOUNG_SECONDS:
-                yield f"the process of {server(view.server)} started only {duration(seconds)} ago"
 
 
 def stuck_connections(view: HostView, named: Collection[ServerName]) -> Iterator[Step]:

@@ -11,11 +11,12 @@ from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.lost_logs import lost_log
 from raft_dissect.diagnosis.probes import certificate_faults, peer_faults
 from raft_dissect.diagnosis.redirections import redirected
+from raft_dissect.diagnosis.uptimes import restart_loop
 from raft_dissect.diagnosis.words import SAFE_RESTART, listed, quorum_impact, server, servers
 from raft_dissect.util.addresses import split
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import counted, duration
-from raft_dissect.values.host import RECENT_SECONDS, SLOW_WRITE_MS
+from raft_dissect.values.host import SLOW_WRITE_MS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -250,10 +251,8 @@ def _process(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[
     host, process = view.facts, view.facts.process
     is_absent = any(absence.server == name and absence.evidence == "host" for absence in facts.absences)
     is_explained = host.is_damaged or host.blocking_file or (host.oom_kills and process is None)
-    is_looping = host.recent_starts > 1 and not is_explained
-    if is_looping:
-        text = Description("is in a restart loop", f"it started {host.recent_starts} times within {RECENT_SECONDS} s")
-        yield _finding("keeps_restarting", name, text, Advice("check its log for the reason"))
+    if not is_explained and (loop := restart_loop(view)) is not None:
+        yield _finding("keeps_restarting", name, loop, Advice("check its log for the reason"))
     elif view.is_stopped and is_absent and not _has_other_address(view):
         yield _not_running(facts, view, name)
     if process is None or view.is_stopped:

@@ -31,6 +31,7 @@ from raft_dissect.host.queues import (
     unsent_to,
     usable_sockets,
 )
+from raft_dissect.host.restarts import restart_times
 from raft_dissect.host.stopped import is_port_taken
 from raft_dissect.host.stored_members import despite_damage, from_directory, with_list
 from raft_dissect.util.addresses import is_place, split
@@ -70,17 +71,21 @@ class _TimeLimitError(Exception):
     """Not an OSError, which the readers would report as a fault of a file."""
 
 
-class _Kills:
-    """Reads the kernel log once for each process of a server. The log may have megabytes."""
+class _Predecessors:
+    """Finds out once for each process of a server what preceded it. The kernel log may have megabytes."""
 
     def __init__(self) -> None:
         self._pid = 0
-        self._found: OomKills | None = None
+        self._kills: OomKills | None = None
+        self._restarts_ns: tuple[int, ...] = ()
 
-    def before(self, server: LocalServer, process: ServerProcess) -> OomKills | None:
+    def added_to(self, facts: HostFacts, server: LocalServer, process: ServerProcess) -> HostFacts:
         if server.pid != self._pid:
-            self._pid, self._found = server.pid, killed_before_start(server.pid, server.name, process.started_ns)
-        return self._found
+            self._pid, self._restarts_ns = server.pid, ()
+            self._kills = killed_before_start(server.pid, server.name, process.started_ns)
+        if not self._restarts_ns and (folder := _folder(server)):  # an attempt fails while a segment is being closed
+            self._restarts_ns = restart_times(folder, process.started_ns)
+        return facts._replace(oom_kills=self._kills, process=process._replace(restarts_ns=self._restarts_ns))
 
 
 def inspections(target: Target) -> Iterator[tuple[HostFacts, LocalServer | None]]:
@@ -92,14 +97,14 @@ def inspections(target: Target) -> Iterator[tuple[HostFacts, LocalServer | None]
     identity = server and _identity(server)
     starts: dict[int, int] = {}
     samples: deque[DiskWrites] = deque(maxlen=_DISK_SAMPLES)
-    kills = _Kills()
+    predecessors = _Predecessors()
     while True:
         if identity is not None and (sample := disk_writes(identity[0])) is not None:
             samples.append(sample)
             facts = facts._replace(write_ms=write_latency_ms(samples))
         if server is not None and facts.process is not None:
             starts[server.pid] = facts.process.started_ns
-            facts = facts._replace(oom_kills=kills.before(server, facts.process))
+            facts = predecessors.added_to(facts, server, facts.process)
         starts = {pid: at_ns for pid, at_ns in starts.items() if time.time_ns() - at_ns <= RECENT_SECONDS * SECOND_NS}
         yield facts._replace(recent_starts=len(starts)), server and _without_broken_connections(server)
         if target.folder is not None:

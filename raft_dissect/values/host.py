@@ -278,6 +278,8 @@ class ServerProcess(NamedTuple):
     """The addresses of the spares among `peers` from which no open connection has had data for `RECENT_SECONDS`."""
     gaps: tuple[ReceiveGap, ...] = ()
     """The oldest one for each member, if it has waited for a second."""
+    restarts_ns: tuple[int, ...] = ()
+    """When it and its recent predecessors started, as far as its log shows; without the member's very first start."""
 
     @property
     def is_out_of_files(self) -> bool:

@@ -280,6 +280,16 @@ def restart_loop(lab: Lab) -> None:
         lab.expect_local_health([victim], is_healthy=False)
 
 
+def slow_restart_loop(lab: Lab) -> None:
+    """The process stays up for longer than any watch, so that only its log shows the loop."""
+    victim = lab.members[2]
+    for pause in (40, 40, 15):
+        lab.inflict("kill", victim)
+        lab.cluster.launch(victim)
+        clock.sleep(pause)
+    lab.expect(Truth([DEGRADED], [victim], r"restart loop \(3 restarts"), [victim])
+
+
 def lagging_standby(lab: Lab) -> None:
     """Only the leader sees how far a member is behind."""
     leader, *_, standby = lab.members
@@ -306,6 +316,7 @@ def _after(prepare: Callable[[Lab], None], play: Callable[[Lab], None]) -> Calla
 SCENARIOS = {
     # The longest come first.
     "thousand-probes": Scenario(thousand_probes),
+    "slow-restart-loop": Scenario(slow_restart_loop),
     "quorum-lost-and-restored": Scenario(quorum_lost_and_restored),
     "latency-700ms": Scenario(no_fault, products=_GO, surroundings=Surroundings(latency_ms=700)),
     "partial-restart": Scenario(partial_restart, 6),
