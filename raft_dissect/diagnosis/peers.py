@@ -227,6 +227,8 @@ def _advice(facts: ClusterFacts, lost: _Lost, members: Quorum, observers: Sequen
     if lost.is_outbound:
         rest = f", then {servers(lost.names)}" if lost.missing else ""
         return Advice(f"check the firewalls on the path to {servers(lost.blocked)}{rest}", elsewhere)
+    if len(lost.suspects) == 1 and (action := for_single_path(facts, lost.suspects[0])):
+        return Advice(action, elsewhere)
     if lost.blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in lost.missing):
         return Advice(f"check {_own_side(observers)} first, then {servers(lost.suspects)}", elsewhere)
     voters = [absence for absence in lost.missing if absence.server not in members.others]
@@ -234,6 +236,25 @@ def _advice(facts: ClusterFacts, lost: _Lost, members: Quorum, observers: Sequen
     if unreached := quorum_out_of_reach(facts, members):
         return Advice(f"check {hosts_of(unreached)}, and the network; {no_recovery(unreached)}")
     return Advice(bring_back(members))
+
+
+def for_single_path(facts: ClusterFacts, peer: ServerName) -> str | None:
+    """Return the action for a voter that a candidate cannot reach, if that voter is probably the working leader.
+
+    Another voter's responses clear the candidate's link and listener. If that voter had lost the leader too, it would
+    grant its vote by the second round, or request votes itself.
+    """
+    own, rounds, members = facts.vantage, facts.elections[-2:], health(facts).members
+    if own is None or facts.current_leader or len(rounds) < 2 or peer not in members.voters or not facts.end:
+        return None
+    is_current = facts.end.time_ns - rounds[-1].place.time_ns <= facts.timing.campaign_ns
+    if not is_current or any(found.candidate != own or found.granted for found in rounds):
+        return None
+    first, second = ({refusal.voter for refusal in found.refused} for found in rounds)
+    if not (led := sorted(first & second - {peer}, key=str)):
+        return None
+    path = f"the routes, the firewalls and the MTU between {server(own)} and {server(peer)}"
+    return f"check {path}, because {servers(led)} can be reached, and {'seem' if led[1:] else 'seems'} to have a leader"
 
 
 def past_silences(facts: ClusterFacts) -> Iterator[Finding]:

@@ -22,6 +22,7 @@ from raft_dissect.diagnosis.black_holes import black_holes
 from raft_dissect.diagnosis.blocked import exclusions, for_overflow
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.handshakes import interception, other_program
+from raft_dissect.diagnosis.peers import for_single_path
 from raft_dissect.diagnosis.words import hosts_of, listed, no_recovery, quorum_impact, server, servers
 from raft_dissect.util.addresses import is_loopback, split
 from raft_dissect.util.quorum import majority
@@ -275,7 +276,9 @@ def _failed_probe(facts: ClusterFacts, view: HostView, name: ServerName, probe: 
     elif probe.outcome in _UNREACHED:
         origin = "its own host" if name == view.server else _origin(view)
         fault, detail = f"cannot be reached from {origin}", _UNREACHED[probe.outcome]
-        action = for_overflow(facts, name) or _for_unreached(dict(facts.listed)[name], probe)
+        action = (
+            for_overflow(facts, name) or for_single_path(facts, name) or _for_unreached(dict(facts.listed)[name], probe)
+        )
     elif probe.is_closed:
         fault, detail = "closes new connections at once", "a proxy does so if the server behind it is down"
     elif is_sending(facts, name) and not is_absent and name not in view.disconnected:

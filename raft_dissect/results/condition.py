@@ -21,7 +21,7 @@ from raft_dissect.diagnosis.doubts import (
     unexplained_delay,
 )
 from raft_dissect.diagnosis.findings import Step
-from raft_dissect.diagnosis.hints import peer_routes, stuck_connections, unusual_paths
+from raft_dissect.diagnosis.hints import peer_routes, shared_path, stuck_connections, unusual_paths
 from raft_dissect.diagnosis.kinds import KINDS, affected, is_ongoing, rank
 from raft_dissect.diagnosis.load import burdens
 from raft_dissect.diagnosis.next_step import capture_at, clues, is_stuck, just_back, next_steps, remarks, slow_path
@@ -255,7 +255,8 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     since, known = _leader_since(facts, found.leader), _with_recent_lag(facts, known, found.members)
     faults = tuple(step.fault for step in steps if step.fault)
     asides = *_asides(facts, findings, has_fault=bool(steps)), *_unheard(facts, found, findings)
-    known = known._replace(remarks=(*known.remarks, *asides, *(() if steps else short_uptimes(facts))))
+    shared = (step.text for step in shared_path(facts, _affected(filter(is_ongoing, findings))))
+    known = known._replace(remarks=(*shared, *known.remarks, *asides, *(() if steps else short_uptimes(facts))))
     return known._replace(state="degraded" if steps else "healthy", since=since, next_step=step, faults=faults)
 
 

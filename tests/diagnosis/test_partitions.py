@@ -43,3 +43,18 @@ def test_only_voters_that_are_seen_to_be_stopped_prove_that_quorum_is_lost(tmp_p
     line = run("health", write_inspected(tmp_path, host(3, FIVE, probes={1: first, 2: second}))).out
     assert line.startswith(state)
     assert ("force no recovery" in line) == (state == "unknown")
+
+
+@pytest.mark.parametrize("name", ["split.leader", "split.leader.probed"])
+def test_the_leader_names_the_smaller_side_as_one_group(name):
+    group = "servers 10.77.0.3, 10.77.0.4 and 10.77.0.5 are unreachable together: check first what they share"
+    assert group in output("health", name)
+
+
+@pytest.mark.parametrize("name", ["one-path-blocked", "one-path-blocked.probed"])
+def test_a_voter_that_reaches_only_a_follower_suspects_the_path_to_the_leader(name):
+    """The switch drops the packets between leader 10.77.0.1 and 10.77.0.3. Both reach 10.77.0.2."""
+    line = output("health", name)
+    assert "between server 10.77.0.3 and server 10.77.0.1, because server 10.77.0.2 can be reached" in line
+    assert "its host" not in line
+    assert "listening address" not in line
