@@ -107,7 +107,7 @@ def test_failed_probes_suggest_no_lost_quorum_while_a_voter_responds_to_vote_req
 def test_a_leader_is_not_unreachable_while_another_voter_is_content_with_it():
     """The switch drops the packets between node3 and the leader, node2. node1 refuses its vote, and requests none."""
     found = line("leader-path-blocked")
-    assert "of server node3 first, then server node2" in found
+    assert "the firewalls and the MTU between server node3 and server node2" in found
     assert "unreachable" not in found
 
 
@@ -229,7 +229,7 @@ def test_a_sole_voter_whose_cable_is_pulled_is_not_healthy():
 
 def test_a_leader_that_keeps_dialling_a_member_is_not_blamed_for_its_missing_responses():
     """Member 3 routes its packets for the leader through member 2, which does not forward them."""
-    assert "the listening address of server 10.77.0.3 first" in line("route-via-peer")
+    assert "check the routes, the firewalls and the MTU between server 10.77.0.3 and" in line("route-via-peer")
 
 
 @pytest.mark.parametrize(("name", "false"), [("lost-syns", "is unresponsive"), ("lost-syns.whole", "firewall")])

@@ -51,10 +51,8 @@ def test_the_leader_names_the_smaller_side_as_one_group(name):
     assert group in output("health", name)
 
 
-@pytest.mark.parametrize("name", ["one-path-blocked", "one-path-blocked.probed"])
-def test_a_voter_that_reaches_only_a_follower_suspects_the_path_to_the_leader(name):
+def test_a_failed_probe_of_a_leader_that_another_voter_follows_implicates_the_path():
     """The switch drops the packets between leader 10.77.0.1 and 10.77.0.3. Both reach 10.77.0.2."""
-    line = output("health", name)
+    line = output("health", "one-path-blocked.probed")
     assert "between server 10.77.0.3 and server 10.77.0.1, because server 10.77.0.2 can be reached" in line
     assert "its host" not in line
-    assert "listening address" not in line

@@ -161,6 +161,7 @@ def _in_members(scene: Scene, health: Json) -> Iterator[str]:
     silent = timeline.victims(scene.now, STILL_SENDING) & timeline.victims(noticed, STILL_SENDING)
     if scene.is_cut_off:
         silent.discard(scene.view.member)
+        silent -= {victim for fault in scene.faults_of(scene.view.member) if fault.together for victim in fault.victims}
     yield from (f"{member} is up" for member in map(timeline.member, health["up"]) if member in silent)
 
 

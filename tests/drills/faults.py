@@ -70,13 +70,20 @@ class Saboteur:
             for victim in victims:
                 self._begin(step, victim)
         mutual = step.mutual and step.kind == "blackhole"
-        fault = Fault(kind=step.kind, victims=list(victims), start=start, in_effect=time.time(), mutual=mutual)
+        fault = Fault(
+            kind=step.kind,
+            victims=[*victims],
+            start=start,
+            in_effect=time.time(),
+            mutual=mutual,
+            together=step.together,
+        )
         self.faults.append(fault)
         if step.kind == "crashloop":
             self._crash_repeatedly(victims[0])
         elif step.seconds is not None:
             clock.sleep(step.seconds)
-            for victim in victims:
+            for victim in victims[:1] if step.together else victims:
                 self._end(step, victim)
             fault.end = time.time()
 

@@ -186,8 +186,13 @@ def test_the_exit_of_the_watched_process_proves_nothing_about_its_peers() -> Non
 
 def test_a_member_that_is_cut_off_may_suspect_the_links_to_its_peers_but_not_their_processes() -> None:
     truth = drill(fault("partition", 2))
-    assert verdict(truth, finding("server_gone", 1), at=2, state="no_leader") == Verdict(True, [], [])
+    assert verdict(truth, finding("server_gone", 1), at=2, state="unknown") == Verdict(True, [], [])
     assert verdict(truth, finding("server_down", 1), at=2).false
+
+
+def test_a_member_that_is_cut_off_may_not_claim_that_the_others_have_no_leader() -> None:
+    truth = drill(fault("partition", 2))
+    assert verdict(truth, finding("server_gone", 1), at=2, state="no_leader").false == ["health: no leader"]
 
 
 @pytest.mark.parametrize(

@@ -76,6 +76,8 @@ class Fault:
     end: float | None = None
     mutual: bool = False
     """See `Step.mutual`."""
+    together: bool = False
+    """See `Step.together`."""
     new_id: int | None = None
     """The Raft id of a victim that was reinstalled."""
     confirmation: str = ""

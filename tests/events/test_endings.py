@@ -72,9 +72,10 @@ def test_a_follower_does_not_recover_because_its_leader_reconnects():
     assert (kinds(output, "finding_begun"), kinds(output, "finding_ended")) == (["server_unresponsive"], [])
 
 
-def test_a_quorum_is_not_restored_by_recognizing_a_partition():
-    events = [record["event"] for record in diagnosed(27133, "at1.wire.late").events]
-    assert [event for event in events if event.startswith("quorum")] == ["quorum_lost"]
+def test_two_unreachable_voters_are_an_outage_but_prove_no_lost_quorum():
+    output = diagnosed(27133, "at1.wire.late")
+    assert kinds(output, "finding_begun")[0] == "peers_down"
+    assert not [record for record in output.events if record["event"].startswith("quorum")]
 
 
 @pytest.mark.parametrize(("seed", "view"), [(25010, "at4.process.whole"), (26131, "at2.process.late")])

@@ -162,8 +162,10 @@ def quorum_out_of_reach(facts: ClusterFacts, members: Quorum) -> tuple[ServerNam
         if absence.kind in ("gone", "cut_off") or (absence.is_vague and absence.evidence != "refused")
         if absence.server != facts.vantage and not _has_sent_during(absence, facts)
     ]
-    needed = members.needed if members.all_vote else majority(USUAL_VOTERS)
-    return tuple(sorted(unreached, key=str)) if facts.vantage is not None and len(unreached) >= needed else ()
+    count = len(members.voters) if members.all_vote else USUAL_VOTERS
+    # A leader that is cut off still promotes a stand-by, of which the other side does not learn.
+    needed = majority(count - 1 if count > USUAL_VOTERS and count % 2 == 0 else count)
+    return tuple(sorted(unreached, key=str)) if len(unreached) >= needed else ()
 
 
 def _has_sent_during(absence: Absence, facts: ClusterFacts) -> bool:
