@@ -35,6 +35,11 @@ class SegmentFile(NamedTuple):
     """For a closed segment, when it was closed."""
     size: int
 
+    @property
+    def was_open(self) -> bool:
+        """Whether a server appended to it. A bootstrap, a recovery, a truncation and a copy write a file at once."""
+        return self.modified_ns - self.created_ns > SECOND_NS
+
 
 def restart_times(folder: str, started_ns: int) -> tuple[int, ...]:
     """Return when the server of a Raft directory was restarted, oldest first; `started_ns` is its process's start.
@@ -50,11 +55,11 @@ def restart_times(folder: str, started_ns: int) -> tuple[int, ...]:
 
 def restarts_in(segments: Sequence[SegmentFile], started_ns: int) -> tuple[int, ...]:
     """Return the restarts that a log's segments show, given in the order of their entries."""
-    # A copy, and the remainder of a truncated segment, are complete as soon as they are created.
     firsts = [
         segment.created_ns
         for before, segment in pairwise(segments)
-        if before.size < _SHORT_BYTES and before.modified_ns <= segment.created_ns < segment.modified_ns - SECOND_NS
+        if before.was_open and segment.was_open
+        if before.size < _SHORT_BYTES and before.modified_ns <= segment.created_ns
     ]
     earlier_ns = started_ns - SECOND_NS  # the start of a process is known less precisely than the times of files
     if not any(segment.created_ns < earlier_ns for segment in segments):

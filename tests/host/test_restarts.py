@@ -36,6 +36,13 @@ def test_each_crash_and_clean_stop_is_a_restart():
     assert restarts_in(KILLED_STOPPED_KILLED, ns(56.1)) == (ns(22.668), ns(39.960), ns(56.1))
 
 
+def test_the_bootstrap_of_a_cluster_is_no_restart():
+    """LXD's first member also recovers its log when clustering is enabled. It was killed at 13.8 and at 39.5."""
+    closed = (9.252, 9.252, 64), (9.284, 10.424, 855_008), (10.512, 10.512, 80), (10.576, 14.708, 136_784)
+    segments = log(*closed, (18.196, 40.424, 623_960), (41.260, 63.212, OPEN))
+    assert restarts_in(segments, ns(40.1)) == (ns(18.196), ns(40.1))
+
+
 def test_the_first_process_of_a_member_is_no_restart():
     assert restarts_in(CLOSED_BY_SNAPSHOTS, ns(53.5)) == ()
 
@@ -60,6 +67,8 @@ def test_other_reasons_for_a_new_segment_are_no_restarts(files):
 
 def test_the_birth_times_are_those_of_the_file_system(tmp_path):
     paths = [tmp_path / name for name in ("0000000000000009-0000000000000009", "open-9", "open-10")]
+    paths[0].touch()
+    time.sleep(1.1)
     for path in paths:
         path.touch()
     born = subprocess.run(["stat", "-c", "%.9W", paths[1]], capture_output=True, text=True, check=True).stdout
