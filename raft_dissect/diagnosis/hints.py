@@ -78,12 +78,13 @@ def slow_peers(view: HostView) -> Iterator[Step]:
 
 
 def shared_path(facts: ClusterFacts, faulty: Collection[ServerName]) -> Iterator[Step]:
-    """Yield a hint if several members are unreachable, unless the observer is `faulty`. One cause is likely."""
+    """Yield a hint if a leader that is not `faulty` itself cannot reach several members. One cause is likely."""
     names = {found.server for found in facts.absences if found.kind == "gone" and found.is_current}
     for view in facts.hosts:
         names |= {name for name, probe in view.probes if probe.outcome in ("timeout", "unreachable")} - {view.server}
-    names = {name for name in names if not is_sending(facts, name)}
-    if len(names) > 1 and facts.vantage not in faulty:
+    explained = {end for fault in facts.link_faults if not fault.ended for end in fault[:2]}
+    names = {name for name in names - explained if not is_sending(facts, name)}
+    if len(names) > 1 and facts.current_leader and facts.current_leader.leader == facts.vantage not in faulty:
         fault = f"{servers(sorted(names, key=str))} are unreachable together"
         yield Step(fault, "check first what they share, such as a switch, a hypervisor or a site")
 

@@ -255,7 +255,11 @@ def _unresponsive(facts: ClusterFacts, absence: Absence) -> tuple[str, Advice]:
     if absence.evidence == "refused":
         return (
             f"connections to its address {'were' if absence.ended else 'are'} refused",
-            Advice(f"check whether {name} is running", _OTHER_HOST),
+            Advice(
+                f"check the firewalls on the path, and whether {name} is running", "A router seems to send the resets."
+            )
+            if absence.is_refused_on_path
+            else Advice(f"check whether {name} is running", _OTHER_HOST),
         )
     if absence.causes == ("not_listening",):
         return f"{evidence}, and refuses new connections", Advice(f"run `ss -tlnp` on the host of {name}")

@@ -429,6 +429,11 @@ def _for_absence(facts: ClusterFacts, absence: Absence) -> Step:
     elif absence.kind == "down" and facts.hosts:  # a refusal looks the same if it cannot start, or has been reinstalled
         where = f"on {resolved}" if resolved else "there"
         default = default._replace(action=f"start it, or run `sudo raft-dissect health` {where} to see why")
+    elif absence.is_refused_on_path:
+        default = Step(
+            "refuses connections",
+            "check the firewalls on the path, because a router seems to send the resets, then its process",
+        )
     elif absence.kind == "unresponsive" and absence.evidence == "refused":
         default = Step(
             "refuses connections", "start it, or if it is running, check its listener, its address and the firewalls"

@@ -229,6 +229,12 @@ def _advice(facts: ClusterFacts, lost: _Lost, members: Quorum, observers: Sequen
         return Advice(f"check the firewalls on the path to {servers(lost.blocked)}{rest}", elsewhere)
     if len(lost.suspects) == 1 and (action := for_single_path(facts, lost.suspects[0])):
         return Advice(action, elsewhere)
+    if lost.missing and all(absence.is_refused_on_path for absence in lost.missing):
+        action = (
+            f"check the firewalls on the path, because a router seems to send the resets, then {hosts_of(lost.names)}"
+        )
+        unreached = quorum_out_of_reach(facts, members)
+        return Advice(f"{action}; {no_recovery(unreached)}" if unreached else action)
     if lost.blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in lost.missing):
         return Advice(f"check {_own_side(observers)} first, then {servers(lost.suspects)}", elsewhere)
     voters = [absence for absence in lost.missing if absence.server not in members.others]

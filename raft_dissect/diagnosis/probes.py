@@ -279,6 +279,8 @@ def _failed_probe(facts: ClusterFacts, view: HostView, name: ServerName, probe: 
         action = (
             for_overflow(facts, name) or for_single_path(facts, name) or _for_unreached(dict(facts.listed)[name], probe)
         )
+        if probe.outcome != "rejected" and name != view.server and is_sending(facts, name) and not is_absent:
+            action = "check the firewalls between them, because it is running, and its older connections work"
     elif probe.is_closed:
         fault, detail = "closes new connections at once", "a proxy does so if the server behind it is down"
     elif is_sending(facts, name) and not is_absent and name not in view.disconnected:

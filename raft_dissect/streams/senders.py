@@ -49,7 +49,7 @@ class Senders:
         self._next_hops: dict[bytes, bytes] = {}  # by the addresses of a sender and a receiver
 
     def feed(self, packet: Packet, segment: Segment, *, is_first: bool) -> bool:
-        """Learn from a connection's first packet or from a reset, and return whether it is a SYN of a traceroute."""
+        """Learn from a connection's first packet, its SYN-ACK or a reset. Return whether it is a traceroute's SYN."""
         header = _outer_header(packet)
         ttl = header and self._note_delivery(header, segment)
         if not is_first:

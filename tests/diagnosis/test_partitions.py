@@ -56,3 +56,20 @@ def test_a_failed_probe_of_a_leader_that_another_voter_follows_implicates_the_pa
     line = output("health", "one-path-blocked.probed")
     assert "between server 10.77.0.3 and server 10.77.0.1, because server 10.77.0.2 can be reached" in line
     assert "its host" not in line
+
+
+@pytest.mark.parametrize("name", ["split-by-resets", "split-by-resets.probed"])
+def test_resets_from_the_router_between_two_sites_prove_no_stop_and_no_lost_quorum(name):
+    """The router resets all connections between 10.77.3.3 or 10.77.4.4 and the other three members."""
+    line = output("health", name)
+    assert line.startswith("unknown: ")
+    assert "a router seems to send the resets" in line
+    assert "force no recovery" in line
+    assert "start" not in line
+
+
+def test_a_leader_whose_heartbeats_arrive_is_not_suspected_when_new_connections_to_it_time_out():
+    """The router drops the SYNs from this stand-by to the other site."""
+    line = output("health", "site-drops-syns.probed")
+    assert "server 10.77.1.1 cannot be reached from server 10.77.4.4: check the firewalls between them" in line
+    assert "together" not in line

@@ -72,6 +72,11 @@ class Absence(NamedTuple):
         """Whether no cause is confirmed, so that a probe can add to it."""
         return self.kind == "unresponsive" and self.causes != ("address_changed",)
 
+    @property
+    def is_refused_on_path(self) -> bool:
+        """Whether the resets that refuse its connections seem to come from a router, and say nothing about its host."""
+        return self.evidence == "refused" and "link_blocked" in self.causes
+
     def overlaps(self, first: Place, last: Place) -> bool:
         """Whether the server was missing at any time from `first` to `last`."""
         return self.begun.time_ns <= last.time_ns and (self.ended is None or self.ended.time_ns >= first.time_ns)

@@ -288,7 +288,9 @@ class Evidence:
     def may_have_gateway_resets(self, address: str) -> bool:
         """Whether the resets from an address seem to originate at the router that leads to another member."""
         host, port = split(address)[0], port_number(address) or 0
-        return self._observations.deliveries.may_have_gateway_resets(host, port, self.directory.by_host.keys() - {host})
+        members = (member for listed in self.member_lists for member in listed.members)
+        peers = {*self.directory.by_host, *(peer for member in members for peer in hosts_of(member))}
+        return self._observations.deliveries.may_have_gateway_resets(host, port, peers - {host})
 
     def ignored_by(self, name: ServerName, since_ns: int, until_ns: int) -> list[ServerName]:
         """Return the servers and hosts whose neighbour replies had no effect on a server's host in a period."""

@@ -21,6 +21,7 @@ Attempt = Literal[
     "host unanswered",
     "link answered",
     "link unanswered",
+    "link refused",
     "port refused",
     "port reset",
     "process answered",
@@ -39,7 +40,7 @@ Attempt = Literal[
 - `address`, `observer` `rebound`: a competing binding shows that the address may not lead to that server.
 - `address refused`: some host refused connections, but nothing ties that host to the server.
 - `host`: it sent packets; or it ignored retransmissions and neighbour requests.
-- `link`: the requests were delivered; or segments were lost while the host was up.
+- `link`: the requests were delivered; segments were lost while the host was up; or resets seem to come from a router.
 - `port`: a SYN was answered with RST; or the connections of a working server were all reset, and none was closed.
 - `process`: it sent payload; it left its socket unread, or its local clients waiting; it closed all its connections; a
   trace or its host shows that it has exited; or its host shows that it is stopped or frozen.
@@ -87,7 +88,8 @@ STOPPED = attempts("address refused", "port refused", "process closed", "process
 """The host itself sends these, on a connection that it shares with the observer."""
 _CAUSES: dict[Cause, _Row] = {
     "observer_at_fault": _Row(
-        STOPPED | {"observer answered"}, (attempts("observer rebound"), attempts("observer unreachable"))
+        STOPPED | {"link refused", "observer answered"},
+        (attempts("observer rebound"), attempts("observer unreachable")),
     ),
     "address_changed": _Row(attempts("process exited"), (attempts("address rebound"), attempts("port reset"))),
     "process_down": _Row(

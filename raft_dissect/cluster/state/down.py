@@ -232,8 +232,8 @@ class _Server:
             any(map(self._is_own_port, failures))
             and (ended is not None or not keeps_connection(self._name, refusal, self._facts, self._evidence))
         )
-        is_own = is_own and not any(self._evidence.may_have_gateway_resets(lost.address) for lost in failures)
-        found = _REFUSED if is_own else attempts("address refused")
+        is_on_path = any(self._evidence.may_have_gateway_resets(lost.address) for lost in failures)
+        found = attempts("link refused" if is_on_path else "port refused" if is_own else "address refused")
         return Episode(self._name, found, begun or refusal, begun or refusal, ended, "refused")
 
     def _stays_unreached(self, episode: Episode) -> bool:

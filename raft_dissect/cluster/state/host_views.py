@@ -17,6 +17,7 @@ from raft_dissect.cluster.state.rosters import listed_servers
 from raft_dissect.cluster.thresholds import LOSSY_STALL_NS, QUEUED_SECONDS, RECENT_NS, STABLE_NS
 from raft_dissect.util.addresses import split
 from raft_dissect.util.units import SECOND_NS
+from raft_dissect.values import Endpoint
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -156,6 +157,7 @@ def _attributed(view: HostView, facts: ClusterFacts, evidence: Evidence, observa
         for name, probe in view.probes
         if name not in (*view.without_port, *view.misled)
         if probe.outcome == "responded" or (name not in unrouted and rebound.isdisjoint((name, view.server)))
+        if not (probe.outcome == "refused" and _is_refused_on_path(name, facts, evidence))
         if not (has_lost_carrier and name != view.server and probe.outcome in _UNANSWERED)
         if not (probe.outcome in ("timeout", "stalled") and is_lossy and _may_be_loss(facts, view, name, evidence))
     )
@@ -167,6 +169,12 @@ def _attributed(view: HostView, facts: ClusterFacts, evidence: Evidence, observa
             found for found in view.slow_peers if not _was_probed_faster(*found, view, facts, observations)
         ),
     )
+
+
+def _is_refused_on_path(name: ServerName, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether a router seems to send the resets that refuse the probes of a member."""
+    hosts, port = probe_target(name, facts)
+    return any(evidence.may_have_gateway_resets(str(Endpoint(host, port or 0))) for host in hosts)
 
 
 def _was_probed_faster(

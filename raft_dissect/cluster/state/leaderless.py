@@ -20,13 +20,10 @@ from raft_dissect.values import Place
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, LeaderUnknownCause, Rebinding, ServerName
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknownCause, Rebinding, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.quorum import Quorum, Shortage
-
-_STOPS = ("refused", "exited")
-"""The evidence of an absence that no fault at the capture point can cause."""
 
 
 def settled(facts: ClusterFacts, gaps: Sequence[Leaderless], evidence: Evidence | None = None) -> ClusterFacts:
@@ -176,7 +173,7 @@ class _Periods:
         """
         facts, evidence = self._facts, self._evidence
         members = self._unprobed(gap)
-        stopped = tuple(absence for absence in members.missing if absence.evidence in _STOPS)
+        stopped = tuple(filter(_is_stop, members.missing))
         may_be_outdated = _may_lead_alone(facts, members, gap, evidence) or _may_have_handed_over(facts, members)
         if may_be_outdated and not _are_sought(members, gap, evidence):
             return False
@@ -190,6 +187,11 @@ class _Periods:
         if not (members.all_vote and members.lacking) and not _is_witnessed(facts, gap):
             return False
         return _lacks_voters(facts, members, gap) if members.surplus_voters < 0 else _has_voters(facts, members, gap)
+
+
+def _is_stop(absence: Absence) -> bool:
+    """Whether neither the capture point nor the path can have caused an absence."""
+    return absence.evidence in ("refused", "exited") and not absence.is_refused_on_path
 
 
 def _is_sole_witness(facts: ClusterFacts, members: Quorum) -> bool:
@@ -220,7 +222,7 @@ def _may_have_handed_over(facts: ClusterFacts, members: Quorum) -> bool:
     A voter does so in a clean stop, after the last update of its own list. A running voter would show the new leader.
     """
     is_undated = bool(facts.rosters) and not (facts.rosters[-1].place or facts.configuration or facts.hosts)
-    stopped = {absence.server for absence in members.missing if absence.evidence in _STOPS}
+    stopped = {absence.server for absence in members.missing if _is_stop(absence)}
     if not is_undated or not members.lacking or len(stopped) < len(members.missing):
         return False
     has_successor = not facts.still_missing.issuperset(members.others)

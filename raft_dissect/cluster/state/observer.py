@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
     _Signs = Sequence[tuple[ServerName, LifeSigns]]
 
-_DIRECT = attempts("address refused", "port refused", "port reset", "process exited")
+_DIRECT = attempts("address refused", "link refused", "port refused", "port reset", "process exited")
 _BY_KERNEL = STOPPED | {"host unanswered", "link unanswered"}
 """The outcomes that do not depend on whether the observer's process gets to run."""
 _FROM_ACTIVITY = attempts("raft answered", "link unanswered")

@@ -159,7 +159,7 @@ def quorum_out_of_reach(facts: ClusterFacts, members: Quorum) -> tuple[ServerNam
     unreached = [
         absence.server
         for absence in members.missing
-        if absence.kind in ("gone", "cut_off") or (absence.is_vague and absence.evidence != "refused")
+        if absence.kind in ("gone", "cut_off") or (absence.is_vague and "link_blocked" in absence.causes)
         if absence.server != facts.vantage and not _has_sent_during(absence, facts)
     ]
     count = len(members.voters) if members.all_vote else USUAL_VOTERS
