@@ -42,7 +42,7 @@ def host_hints(facts: ClusterFacts, view: HostView, named: Collection[ServerName
     yield from _aborted_handshakes(view, view.server, named)
     yield from _missed_probes(facts, view, view.server, named)
     yield from past_trouble(facts, view, named)
-    yield from past_restarts(view)
+    yield from past_restarts(view, is_troubled=facts.current_leader is None or view.server in named)
     if process.has_proxy:
         yield Step(
             f"{name} runs with an HTTPS proxy that does not exempt all members",

@@ -31,15 +31,18 @@ def restart_loop(view: HostView) -> Description | None:
     return None
 
 
-def past_restarts(view: HostView) -> Iterator[Step]:
-    """Yield a hint about restarts that are too rare for a loop, or about a single recent one."""
+def past_restarts(view: HostView, *, is_troubled: bool) -> Iterator[Step]:
+    """Yield a hint about restarts that are too rare for a loop, or about a single recent one.
+
+    In a cluster that `is_troubled`, a single restart is more likely an attempt at a repair.
+    """
     process = view.facts.process
     if view.server is None or process is None or view.facts.oom_kills or restart_loop(view):
         return
     action, uptime = "check its log, unless that was planned", _uptime_seconds(view)
     if series := _series(view, _RELEVANT_SECONDS / LEAST_EPISODES):
         yield Step(f"{server(view.server)} has restarted {len(series)} times in {_span(view, series)}", action)
-    elif process.restarts_ns and 0 < uptime <= YOUNG_SECONDS and view.young_seconds is None:
+    elif process.restarts_ns and 0 < uptime <= YOUNG_SECONDS and view.young_seconds is None and not is_troubled:
         yield Step(f"{server(view.server)} restarted {duration(uptime)} ago", action)
 
 

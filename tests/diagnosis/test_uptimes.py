@@ -48,3 +48,9 @@ def test_a_follower_mentions_its_own_recent_restart(tmp_path):
 
 def test_a_leader_mentions_its_recent_restart_once(tmp_path):
     assert check(tmp_path, 1, 30).count("30 s ago") == 1
+
+
+def test_a_single_restart_does_not_distract_from_a_missing_leader(tmp_path):
+    started_ns = START - 30 * SECOND
+    facts = host(2, process=RUNNING._replace(started_ns=started_ns, restarts_ns=(started_ns,)))
+    assert "restarted" not in run("health", write_inspected(tmp_path, facts)).out
