@@ -560,7 +560,7 @@ KINDS: dict[str, Kind] = {
         tracks_end=True,
         topics=("network",),
         subject="link",
-        remedy=Step("has packet loss", "check its links"),
+        remedy=Step("has packet loss", "check its interface, then the switch or router that its links share"),
     ),
     "zero_window": Kind(
         "a server stopped reading from a connection (TCP zero window)",

@@ -78,7 +78,8 @@ def _finding(name: ServerName, faults: Sequence[LinkFault]) -> Finding:
     peers = tuple(dict.fromkeys(end for fault in faults for end in (fault.sender, fault.receiver) if end != name))
     lost = sum(fault.times for fault in faults)
     if len(peers) > 1:
-        where, check = f"at {server(name)}, on its links to {servers(peers)}", f"the interface of {server(name)}"
+        where = f"at {server(name)}, on its links to {servers(peers)}"
+        check = f"the interface of {server(name)} and the path that those links share"
     else:
         where, check = f"between {servers((name, *peers))}", "the interfaces of both hosts and the path between them"
     return Finding.of(
