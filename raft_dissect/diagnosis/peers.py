@@ -8,7 +8,8 @@ from raft_dissect.cluster.facts import LeaderUnknown
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.leadership.timeouts import MAX_HEARTBEATS
 from raft_dissect.cluster.state.health import health
-from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum, quorum_out_of_reach
+from raft_dissect.cluster.state.out_of_reach import quorum_out_of_reach
+from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
 from raft_dissect.cluster.thresholds import IN_FLIGHT_NS
 from raft_dissect.diagnosis.addresses import unresolved_members
 from raft_dissect.diagnosis.blocked import exclusions

@@ -17,6 +17,7 @@ from raft_dissect.cluster.state.hosts import (
     may_be_electing,
     voters_of,
 )
+from raft_dissect.cluster.state.out_of_reach import quorum_beyond_probes
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, possible_successors
 from raft_dissect.diagnosis.black_holes import black_holes
 from raft_dissect.diagnosis.blocked import exclusions, for_overflow
@@ -226,8 +227,7 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
         fault = "gets no response from" if failed == unreached else "cannot connect to"
         summary = f"{_origin(view)} {fault} {servers(failed)}, so quorum is lost{doubt}"
         action = _for_isolation(failed, is_silent=is_silent)
-        beyond = [name for name in unreached if name in voters]
-        advice = Advice(f"{action}; {no_recovery(beyond)}" if len(beyond) >= majority(len(voters)) else action)
+        advice = Advice(f"{action}; {no_recovery(beyond)}" if (beyond := quorum_beyond_probes(facts, view)) else action)
         return _warning("probe_failed", [view.server], Description(summary), advice)
     if not is_silent or (has_leader(facts, view) and len(peers) == 1):
         return None

@@ -11,6 +11,7 @@ from raft_dissect.cluster.state.hosts import (
     reaches_a_peer,
     voters_of,
 )
+from raft_dissect.cluster.state.out_of_reach import quorum_beyond_probes
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.thresholds import JUST_NOW_NS, UNANSWERED_NS
 from raft_dissect.diagnosis.doubts import lost_link
@@ -18,7 +19,7 @@ from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, affected, is_ongoing
 from raft_dissect.diagnosis.leaderless import outdated_roles
 from raft_dissect.diagnosis.next_step import receiving
-from raft_dissect.diagnosis.words import server, servers
+from raft_dissect.diagnosis.words import hosts_of, no_recovery, server, servers
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.references import joined
 from raft_dissect.util.units import duration
@@ -223,6 +224,9 @@ def probed_quorum(facts: ClusterFacts, view: HostView, members: Quorum) -> Step 
     is_misled = view.facts.address_instead or view.misled or view.attempts.intercepted
     if is_alone or is_misled or has_responding_quorum(facts, view):
         return None
+    if reaches_a_peer(view) and (beyond := quorum_beyond_probes(facts, view)):
+        action = f"check {hosts_of(beyond)}, and the network; {no_recovery(beyond)}"
+        return Step(f"its host cannot reach {servers(beyond)}", action)
     if reaches_a_peer(view):
         return _too_few(facts, members) if voters and not _may_have_handed_over(view, voters) else None
     if lacks_address(facts, view):  # that explains the failed probes

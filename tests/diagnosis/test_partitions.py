@@ -73,3 +73,16 @@ def test_a_leader_whose_heartbeats_arrive_is_not_suspected_when_new_connections_
     line = output("health", "site-drops-syns.probed")
     assert "server 10.77.1.1 cannot be reached from server 10.77.4.4: check the firewalls between them" in line
     assert "together" not in line
+
+
+def test_a_voter_with_old_roles_does_not_take_one_refusal_and_one_timeout_for_a_lost_quorum():
+    """Voters 10.77.0.3 and .2 were replaced by .4 and .5, and then cut off. The second one is stopped."""
+    assert output("health", "split.old-roles").startswith("unknown: ")
+
+
+def test_a_stopped_voter_on_the_smaller_side_does_not_call_quorum_probably_lost(tmp_path):
+    facts = host(3, FIVE[:4], probes={1: "unreachable", 2: "timeout", 3: "refused"}, process=None)
+    line = run("health", write_inspected(tmp_path, facts)).out
+    assert "its host cannot reach servers node1 and node2" in line
+    assert "force no recovery" in line
+    assert "probably lost" not in line

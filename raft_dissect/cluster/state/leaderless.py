@@ -13,7 +13,8 @@ from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.hosts import has_no_quorum, is_unreachable, sole_leader
 from raft_dissect.cluster.state.losses import is_lossy
 from raft_dissect.cluster.state.observable import bypasses_capture, observable
-from raft_dissect.cluster.state.quorum import possible_successors, quorum, quorum_out_of_reach, shortages
+from raft_dissect.cluster.state.out_of_reach import may_be_led_elsewhere
+from raft_dissect.cluster.state.quorum import possible_successors, quorum, shortages
 from raft_dissect.cluster.state.visibility import is_refused_for_leader
 from raft_dissect.values import Place
 
@@ -182,7 +183,7 @@ class _Periods:
         if _no_connected_quorum(facts, members, gap, evidence):
             return True
         is_blind = not self._is_observed(gap) or _is_flooded(facts, gap) or _is_sole_witness(facts, members)
-        if not facts.confirmed or is_blind or quorum_out_of_reach(facts, members):
+        if not facts.confirmed or is_blind or may_be_led_elsewhere(facts, members, evidence):
             return False
         if not (members.all_vote and members.lacking) and not _is_witnessed(facts, gap):
             return False
@@ -309,7 +310,7 @@ def _no_connected_quorum(facts: ClusterFacts, members: Quorum, gap: Leaderless, 
         for fault in facts.link_faults
         if fault.ended is None and fault.kind in ("rejected", "filtered", "blocked") and not fault.raft_flows
     }
-    if not blocked or not facts.confirmed or not members.shows_all or quorum_out_of_reach(facts, members):
+    if not blocked or not facts.confirmed or not members.shows_all or may_be_led_elsewhere(facts, members, evidence):
         return False
     failed = {absence.server for absence in members.missing if absence.kind in ("down", "gone", "hung")}
     if not members.all_vote:

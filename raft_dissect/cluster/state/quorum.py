@@ -150,32 +150,6 @@ def possible_successors(facts: ClusterFacts, members: Quorum) -> tuple[ServerNam
     return tuple(name for name in members.others if name in running) if len(running) >= _PAIR else ()
 
 
-def quorum_out_of_reach(facts: ClusterFacts, members: Quorum) -> tuple[ServerName, ...]:
-    """Return the missing voters that may be running behind a partition, if they are enough to elect a leader there.
-
-    From one side, a partition looks exactly like hosts that are switched off. That other members remain reachable
-    clears only the observer's own link. A refusal, a hang and a vote request each show that a voter has no leader.
-    """
-    unreached = [
-        absence.server
-        for absence in members.missing
-        if absence.kind in ("gone", "cut_off") or (absence.is_vague and "link_blocked" in absence.causes)
-        if absence.server != facts.vantage and not _has_sent_during(absence, facts)
-    ]
-    count = len(members.voters) if members.all_vote else USUAL_VOTERS
-    # A leader that is cut off still promotes a stand-by, of which the other side does not learn.
-    needed = majority(count - 1 if count > USUAL_VOTERS and count % 2 == 0 else count)
-    return tuple(sorted(unreached, key=str)) if len(unreached) >= needed else ()
-
-
-def _has_sent_during(absence: Absence, facts: ClusterFacts) -> bool:
-    """Whether a missing server still requests votes, or responds to them."""
-    seen, until = facts.last_seen(absence.server), absence.ended or facts.end
-    if seen is None or until is None or absence.kind == "gone":
-        return False
-    return absence.ended is None and until.time_ns - seen.time_ns < facts.timing.campaign_ns and seen > absence.place
-
-
 def quorum(facts: ClusterFacts, first: Place, last: Place | None = None) -> Quorum:
     """Return the voters as of `first`, including which of them were missing at any time from `first` to `last`."""
     roles = _roles(facts, first)
