@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.thresholds import RETRY_NS
 from raft_dissect.diagnosis.blocked import exclusions, rejections_on_path
@@ -75,18 +74,6 @@ def slow_peers(view: HostView) -> Iterator[Step]:
             f"TCP round-trip time from {server(view.server)} to {servers(peers)} is {duration(min(seconds))}",
             f"check the distance, and whether a link is saturated, at {whose}",
         )
-
-
-def shared_path(facts: ClusterFacts, faulty: Collection[ServerName]) -> Iterator[Step]:
-    """Yield a hint if a leader that is not `faulty` itself cannot reach several members. One cause is likely."""
-    names = {found.server for found in facts.absences if found.kind == "gone" and found.is_current}
-    for view in facts.hosts:
-        names |= {name for name, probe in view.probes if probe.outcome in ("timeout", "unreachable")} - {view.server}
-    explained = {end for fault in facts.link_faults if not fault.ended for end in fault[:2]}
-    names = {name for name in names - explained if not is_sending(facts, name)}
-    if len(names) > 1 and facts.current_leader and facts.current_leader.leader == facts.vantage not in faulty:
-        fault = f"{servers(sorted(names, key=str))} are unreachable together"
-        yield Step(fault, "check first what they share, such as a switch, a hypervisor or a site")
 
 
 def stuck_connections(view: HostView, named: Collection[ServerName]) -> Iterator[Step]:

@@ -10,6 +10,7 @@ from raft_dissect.cluster.state.health import Health, health
 from raft_dissect.cluster.thresholds import STARTING_NS
 from raft_dissect.diagnosis.addresses import with_lost_leader
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
+from raft_dissect.diagnosis.partitions import for_router_resets
 from raft_dissect.diagnosis.words import SAFE_REJOIN, impact_on, seconds_between, server, servers
 from raft_dissect.util.units import SECOND_NS, duration
 
@@ -253,14 +254,10 @@ def _unresponsive(facts: ClusterFacts, absence: Absence) -> tuple[str, Advice]:
             suspects = f"It may have moved to {new_host}."
         return f"{evidence} at its address", Advice(f"check the address of {name}", suspects)
     if absence.evidence == "refused":
-        return (
-            f"connections to its address {'were' if absence.ended else 'are'} refused",
-            Advice(
-                f"check the firewalls on the path, and whether {name} is running", "A router seems to send the resets."
-            )
-            if absence.is_refused_on_path
-            else Advice(f"check whether {name} is running", _OTHER_HOST),
-        )
+        refused = f"connections to its address {'were' if absence.ended else 'are'} refused"
+        if absence.is_refused_on_path:
+            return refused, Advice(for_router_resets([absence.server]))
+        return refused, Advice(f"check whether {name} is running", _OTHER_HOST)
     if absence.causes == ("not_listening",):
         return f"{evidence}, and refuses new connections", Advice(f"run `ss -tlnp` on the host of {name}")
     if "host_gone" not in absence.causes and "link_blocked" not in absence.causes and absence.causes:

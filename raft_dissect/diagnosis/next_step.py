@@ -13,6 +13,7 @@ from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import host_hints, slow_peers
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
 from raft_dissect.diagnosis.missing import rejection_before
+from raft_dissect.diagnosis.partitions import for_router_resets
 from raft_dissect.diagnosis.words import bring_back, server, servers
 from raft_dissect.util.references import joined
 from raft_dissect.util.units import duration
@@ -430,10 +431,7 @@ def _for_absence(facts: ClusterFacts, absence: Absence) -> Step:
         where = f"on {resolved}" if resolved else "there"
         default = default._replace(action=f"start it, or run `sudo raft-dissect health` {where} to see why")
     elif absence.is_refused_on_path:
-        default = Step(
-            "refuses connections",
-            "check the firewalls on the path, because a router seems to send the resets, then its process",
-        )
+        default = Step("refuses connections", for_router_resets([absence.server]))
     elif absence.kind == "unresponsive" and absence.evidence == "refused":
         default = Step(
             "refuses connections", "start it, or if it is running, check its listener, its address and the firewalls"

@@ -15,17 +15,8 @@ from raft_dissect.diagnosis.addresses import unresolved_members
 from raft_dissect.diagnosis.blocked import exclusions
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.missing import STATES, seconds_of
-from raft_dissect.diagnosis.words import (
-    bring_back,
-    capital,
-    hosts_of,
-    listed,
-    no_recovery,
-    seconds_between,
-    seen_from,
-    server,
-    servers,
-)
+from raft_dissect.diagnosis.partitions import for_router_resets, for_single_path, for_unreached_quorum, no_recovery
+from raft_dissect.diagnosis.words import bring_back, capital, listed, seconds_between, seen_from, server, servers
 from raft_dissect.util.references import reference
 from raft_dissect.util.units import NEVER_NS, duration
 from raft_dissect.values import Place
@@ -231,37 +222,15 @@ def _advice(facts: ClusterFacts, lost: _Lost, members: Quorum, observers: Sequen
     if len(lost.suspects) == 1 and (action := for_single_path(facts, lost.suspects[0])):
         return Advice(action, elsewhere)
     if lost.missing and all(absence.is_refused_on_path for absence in lost.missing):
-        action = (
-            f"check the firewalls on the path, because a router seems to send the resets, then {hosts_of(lost.names)}"
-        )
-        unreached = quorum_out_of_reach(facts, members)
+        action, unreached = for_router_resets(lost.names), quorum_out_of_reach(facts, members)
         return Advice(f"{action}; {no_recovery(unreached)}" if unreached else action)
     if lost.blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in lost.missing):
         return Advice(f"check {_own_side(observers)} first, then {servers(lost.suspects)}", elsewhere)
     voters = [absence for absence in lost.missing if absence.server not in members.others]
     members = members._replace(missing=tuple(voters or lost.missing))
     if unreached := quorum_out_of_reach(facts, members):
-        return Advice(f"check {hosts_of(unreached)}, and the network; {no_recovery(unreached)}")
+        return Advice(for_unreached_quorum(unreached))
     return Advice(bring_back(members))
-
-
-def for_single_path(facts: ClusterFacts, peer: ServerName) -> str | None:
-    """Return the action for a voter that a candidate cannot reach, if that voter is probably the working leader.
-
-    Another voter's responses clear the candidate's link and listener. If that voter had lost the leader too, it would
-    grant its vote by the second round, or request votes itself.
-    """
-    own, rounds, members = facts.vantage, facts.elections[-2:], health(facts).members
-    if own is None or facts.current_leader or len(rounds) < 2 or peer not in members.voters or not facts.end:
-        return None
-    is_current = facts.end.time_ns - rounds[-1].place.time_ns <= facts.timing.campaign_ns
-    if not is_current or any(found.candidate != own or found.granted for found in rounds):
-        return None
-    first, second = ({refusal.voter for refusal in found.refused} for found in rounds)
-    if not (led := sorted(first & second - {peer}, key=str)):
-        return None
-    path = f"the routes, the firewalls and the MTU between {server(own)} and {server(peer)}"
-    return f"check {path}, because {servers(led)} can be reached, and {'seem' if led[1:] else 'seems'} to have a leader"
 
 
 def past_silences(facts: ClusterFacts) -> Iterator[Finding]:

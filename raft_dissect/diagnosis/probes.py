@@ -23,8 +23,8 @@ from raft_dissect.diagnosis.black_holes import black_holes
 from raft_dissect.diagnosis.blocked import exclusions, for_overflow
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.handshakes import interception, other_program
-from raft_dissect.diagnosis.peers import for_single_path
-from raft_dissect.diagnosis.words import hosts_of, listed, no_recovery, quorum_impact, server, servers
+from raft_dissect.diagnosis.partitions import for_single_path, no_recovery
+from raft_dissect.diagnosis.words import hosts_of, listed, quorum_impact, server, servers
 from raft_dissect.util.addresses import is_loopback, split
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import SECOND_NS, duration

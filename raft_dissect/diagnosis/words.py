@@ -104,12 +104,6 @@ def hosts_of(names: Sequence[ServerName]) -> str:
     return f"the host{'s' * (len(names) > 1)} of {servers(names)}"
 
 
-def no_recovery(unreached: Sequence[ServerName]) -> str:
-    """Return the warning about unreachable voters that form a quorum. A recovery without them can split the cluster."""
-    subject = "they are off, because they may have a leader" if unreached[1:] else "it is off, because it may lead"
-    return f"force no recovery until you know that {subject} behind a partition"
-
-
 def bring_back(members: Quorum) -> str:
     """Return advice on which missing voters must be brought back to restore the quorum."""
     names = tuple(sorted((absence.server for absence in members.missing), key=str))

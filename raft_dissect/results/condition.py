@@ -21,10 +21,11 @@ from raft_dissect.diagnosis.doubts import (
     unexplained_delay,
 )
 from raft_dissect.diagnosis.findings import Step
-from raft_dissect.diagnosis.hints import peer_routes, shared_path, stuck_connections, unusual_paths
+from raft_dissect.diagnosis.hints import peer_routes, stuck_connections, unusual_paths
 from raft_dissect.diagnosis.kinds import KINDS, affected, is_ongoing, rank
 from raft_dissect.diagnosis.load import burdens
 from raft_dissect.diagnosis.next_step import capture_at, clues, is_stuck, just_back, next_steps, remarks, slow_path
+from raft_dissect.diagnosis.partitions import shared_path
 from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.uptimes import short_uptimes
 from raft_dissect.diagnosis.words import first_few, server, servers

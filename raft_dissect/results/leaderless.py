@@ -19,7 +19,8 @@ from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.kinds import KINDS, affected, is_ongoing
 from raft_dissect.diagnosis.leaderless import outdated_roles
 from raft_dissect.diagnosis.next_step import receiving
-from raft_dissect.diagnosis.words import hosts_of, no_recovery, server, servers
+from raft_dissect.diagnosis.partitions import for_unreached_quorum
+from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.references import joined
 from raft_dissect.util.units import duration
@@ -225,8 +226,7 @@ def probed_quorum(facts: ClusterFacts, view: HostView, members: Quorum) -> Step 
     if is_alone or is_misled or has_responding_quorum(facts, view):
         return None
     if reaches_a_peer(view) and (beyond := quorum_beyond_probes(facts, view)):
-        action = f"check {hosts_of(beyond)}, and the network; {no_recovery(beyond)}"
-        return Step(f"its host cannot reach {servers(beyond)}", action)
+        return Step(f"its host cannot reach {servers(beyond)}", for_unreached_quorum(beyond))
     if reaches_a_peer(view):
         return _too_few(facts, members) if voters and not _may_have_handed_over(view, voters) else None
     if lacks_address(facts, view):  # that explains the failed probes
