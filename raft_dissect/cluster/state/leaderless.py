@@ -401,6 +401,8 @@ def _has_voters(facts: ClusterFacts, members: Quorum, gap: Leaderless) -> bool |
 
 def _lacks_voters(facts: ClusterFacts, members: Quorum, gap: Leaderless) -> bool:
     """Return the verdict on a period at whose end too few of the visible servers run."""
+    if {absence.kind for absence in members.missing} == {"unresponsive"} and facts.vantage is not None:
+        return False  # the others may have a quorum without the observer
     missing = {absence.server for absence in members.missing}
     # Two visible servers may not be the whole cluster. Only their vote requests would reveal further voters, and a
     # request to an unreachable voter shows only once the connection attempt has failed.
