@@ -396,7 +396,8 @@ def _symptoms(facts: ClusterFacts, interval: Leaderless, leader: Leadership | No
     if interval.cause == "start":
         text = "none was elected after the first message"
     elif leader is None:
-        text = "the previous leader is unknown"
+        advice = Advice("check that the voters can connect to each other, in both directions")
+        return Cause("the previous leader is unknown", advice, context=votes)
     else:
         of_term = f"leader of term {leader.term}" if leader.term else "the probable leader"
         text = f"{server(leader.leader)}, {of_term}, {_LEADER_ENDS[interval.cause]}"

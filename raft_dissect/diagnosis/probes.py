@@ -17,7 +17,7 @@ from raft_dissect.cluster.state.hosts import (
     may_be_electing,
     voters_of,
 )
-from raft_dissect.cluster.state.out_of_reach import quorum_beyond_probes
+from raft_dissect.cluster.state.out_of_reach import campaigning_voters, quorum_beyond_probes
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, possible_successors
 from raft_dissect.diagnosis.black_holes import black_holes
 from raft_dissect.diagnosis.blocked import exclusions, for_overflow
@@ -216,6 +216,10 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
         summary = f"{_origin(view)} gets no response from {servers(failed)}, and another host may have its address"
         advice = Advice(f"find the MAC addresses {listed(rival.macs)} with `ip link`")
         return _warning("probe_failed", [view.server], Description(summary), advice)
+    if found.leader is None and failed == unreached and failed[1:] and campaigning_voters(facts).issuperset(failed):
+        text = Description(f"{_origin(view)} cannot connect to {servers(failed)}, although their vote requests arrive")
+        advice = Advice(f"check the firewalls on {hosts_of(failed)}, then on the path and on this host")
+        return _warning("probe_failed", [*failed, view.server], text, advice)
     is_silent = len(unreached) == len(peers) and not _sees_moved_peer(facts, view.server)
     if found.state == "no_leader" and found.members.lacking and not is_silent:
         return None  # its link works, and the absences name the voters

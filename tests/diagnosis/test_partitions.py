@@ -86,3 +86,16 @@ def test_a_stopped_voter_on_the_smaller_side_does_not_call_quorum_probably_lost(
     assert "its host cannot reach servers node1 and node2" in line
     assert "force no recovery" in line
     assert "probably lost" not in line
+
+
+def test_voters_whose_vote_requests_arrive_are_not_suspected_of_being_off():
+    """The firewalls of 10.77.0.2 and .3 drop the packets for their ports, so that no voter gets a response."""
+    line = output("health", "two-firewalls.probed")
+    assert "although their vote requests arrive; check the firewalls on the hosts of servers 10.77.0.2 and" in line
+    assert "behind a partition" not in line
+
+
+def test_candidates_without_a_known_previous_leader_are_not_referred_to_its_log():
+    line = output("health", "two-firewalls")
+    assert line.startswith("no leader: ")
+    assert "check that the voters can connect to each other" in line

@@ -3,7 +3,7 @@
 From one side, a partition looks exactly like hosts that are switched off. That other members remain reachable clears
 only the observer's own link.
 
-Invariant: a voter is known to have no leader only if it refuses connections, hangs, or takes part in an election.
+Invariant: a voter that is only silent may have a leader. A refusal, a hang or a vote request shows that it has none.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.util.quorum import majority
 
 if TYPE_CHECKING:
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.quorum import Quorum
@@ -41,7 +41,14 @@ def quorum_beyond_probes(facts: ClusterFacts, view: HostView) -> list[ServerName
     """Return the listed voters whose hosts no probe has reached, if they are enough to elect a leader."""
     voters = {name for name, member in facts.listed if member.role == "voter"}
     unreached = (name for name, probe in view.probes if probe.outcome in ("timeout", "unreachable", "rejected"))
-    return _if_enough([name for name in unreached if name in voters and name != view.server], len(voters))
+    silent = voters - {view.server} - campaigning_voters(facts)
+    return _if_enough([name for name in unreached if name in silent], len(voters))
+
+
+def campaigning_voters(facts: ClusterFacts) -> set[ServerName]:
+    """Return the servers that have just requested votes. They are running, and have no leader."""
+    since_ns = (facts.end.time_ns if facts.end else 0) - facts.timing.campaign_ns
+    return {found.candidate for found in facts.elections if found.place.time_ns >= since_ns}
 
 
 def _if_enough(names: list[ServerName], voters: int) -> list[ServerName]:
@@ -55,13 +62,5 @@ def _unreached(facts: ClusterFacts, members: Quorum) -> list[ServerName]:
         absence.server
         for absence in members.missing
         if absence.kind in ("gone", "cut_off") or (absence.is_vague and "link_blocked" in absence.causes)
-        if absence.server != facts.vantage and not _is_still_sending(absence, facts)
+        if absence.server != facts.vantage
     ]
-
-
-def _is_still_sending(absence: Absence, facts: ClusterFacts) -> bool:
-    """Whether a missing server requests votes, or responds to them, at the end of the capture."""
-    seen, end = facts.last_seen(absence.server), facts.end
-    if seen is None or end is None or absence.ended or absence.kind == "gone":
-        return False
-    return seen > absence.place and end.time_ns - seen.time_ns < facts.timing.campaign_ns
