@@ -203,9 +203,9 @@ def _without_cluster(capture: CaptureFacts, failures: Sequence[Unreached]) -> Co
     else:
         reason = f"no Raft traffic in {counted(capture.packets, 'packet')}"
         step = "capture on an interface that carries the servers' traffic"
-        if vacant := _vacant_neighbours(failures, capture.last_ns or 0):
-            reason += f", and ARP requests or neighbour solicitations for {first_few(vacant)} get no reply"
-            step = f"check the hosts of any members at those addresses; otherwise {step}"
+    if vacant := _vacant_neighbours(failures, capture.last_ns or 0):
+        reason += f", and ARP requests or neighbour solicitations for {first_few(vacant)} get no reply"
+        step = f"check the hosts of any members at those addresses, and the network; otherwise {step}"
     return Condition("unknown", None, reason=reason, next_step=step)
 
 

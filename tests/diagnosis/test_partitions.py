@@ -99,3 +99,9 @@ def test_candidates_without_a_known_previous_leader_are_not_referred_to_its_log(
     line = output("health", "two-firewalls")
     assert line.startswith("no leader: ")
     assert "check that the voters can connect to each other" in line
+
+
+def test_a_tcpdump_with_only_the_clients_of_the_smaller_side_names_the_addresses_that_do_not_reply():
+    """Voter 10.77.0.4 and stand-by .3 were cut off from voters .1 and .2 before the capture."""
+    line = run("health", str(TEST_DATA / "reported/split-without-raft.pcap.xz")).out
+    assert "for 10.77.0.1 and 10.77.0.2 get no reply" in line
