@@ -138,6 +138,8 @@ def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
         yield _unanswered(facts, isolated)
     if found.leader is not None or found.state == "no_leader":
         return
+    if facts.may_have_dropped_heartbeats and missing and all(absence.evidence == "probe" for absence in missing):
+        return  # only the capture has lost the leader, and each probe has a finding
     observers = _observers(facts, lost.suspects)
     hedge = "" if facts.confirmed else "No Raft traffic was seen, so these hosts are only assumed to be a cluster."
     yield Finding.of(

@@ -219,7 +219,7 @@ def _isolation(facts: ClusterFacts, view: HostView) -> Finding | None:
     if found.leader is None and failed == unreached and failed[1:] and campaigning_voters(facts).issuperset(failed):
         text = Description(f"{_origin(view)} cannot connect to {servers(failed)}, although their vote requests arrive")
         advice = Advice(f"check the firewalls on {hosts_of(failed)}, then on the path and on this host")
-        return _warning("probe_failed", [*failed, view.server], text, advice)
+        return _warning("probe_failed", [view.server, *failed], text, advice)
     is_silent = len(unreached) == len(peers) and not _sees_moved_peer(facts, view.server)
     if found.state == "no_leader" and found.members.lacking and not is_silent:
         return None  # its link works, and the absences name the voters
