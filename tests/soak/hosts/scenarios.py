@@ -37,6 +37,13 @@ def _edit_hosts_file(lab: Lab, host: int, old: str, new: str) -> None:
     path.write_text(path.read_text().replace(old, new))
 
 
+def _after_restart(*hosts: int) -> Truth:
+    """A member that the scenario has restarted says so."""
+    return _NO_FAULT._replace(
+        excused=hosts, elsewhere=f"{_NO_FAULT.elsewhere}|^unknown: server {any_of(hosts)} restarted"
+    )
+
+
 def healthy(lab: Lab) -> None:
     """It begins within seconds of the last promotion, while go-dqlite's member lists still have the old roles."""
     lab.expect_local_health()
@@ -157,7 +164,7 @@ def quorum_lost_and_restored(lab: Lab) -> None:
     returned = [len(lab.cluster.answers(host)) for host in lab.members]
     for host, polls in zip(lab.members, returned, strict=True):
         clock.require("a leader", lambda: len(lab.cluster.answers(host)) > polls and lab.roles(host).leader, 60)  # noqa: B023  # called at once
-    lab.expect_later(_NO_FAULT, [first, second, third])
+    lab.expect_later(_after_restart(first, third), [first, second, third])
 
 
 class _FrequentSnapshots(Situation):
@@ -225,7 +232,7 @@ def empty_member_list(lab: Lab) -> None:
     polls = len(lab.cluster.answers(victim))
     lab.cluster.launch(victim)
     clock.require("a leader", lambda: len(lab.cluster.answers(victim)) > polls and lab.roles(victim).leader, 60)
-    lab.expect_later(_NO_FAULT)
+    lab.expect_later(_after_restart(victim))
 
 
 def lost_logs(lab: Lab) -> None:
