@@ -167,3 +167,8 @@ def test_a_return_after_timeouts_awaits_both_tcp_and_two_election_timeouts(elect
     facts = SimpleNamespace(unreached=[lost], timing=timing(election_timeout_seconds))
     absence = Absence("b", "unresponsive", begun, begun, ended, None, "silence", None, ())
     assert return_ns(absence, facts) == wait_seconds * 10**9
+
+
+def test_a_quorum_is_not_restored_when_a_missing_voter_gets_another_explanation():
+    records = run("events", "--json", str(TEST_DATA / "services/candidate-out-of-files.pcapng.xz")).records
+    assert [record["event"] for record in records if record["event"].startswith("quorum")] == ["quorum_lost"]
