@@ -61,5 +61,5 @@ def shared_path(facts: ClusterFacts, faulty: Collection[ServerName]) -> Iterator
     explained = {end for fault in facts.link_faults if not fault.ended for end in fault[:2]}
     names = {name for name in names - explained if not is_sending(facts, name)}
     if len(names) > 1:
-        fault = f"{servers(sorted(names, key=str))} are unreachable together"
+        fault = f"{servers(sorted(names, key=str))} are unreachable at the same time"
         yield Step(fault, "check first what they share, such as a switch, a hypervisor or a site")

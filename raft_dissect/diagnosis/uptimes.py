@@ -17,7 +17,8 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts
     from raft_dissect.cluster.facts.hosts import HostView
 
-_RELEVANT_SECONDS = 86_400
+_RELATED_SECONDS = 8 * 3600
+"""Restarts that are further apart are taken for routine, such as daily updates."""
 
 
 def restart_loop(view: HostView) -> Description | None:
@@ -40,7 +41,7 @@ def past_restarts(view: HostView, *, is_troubled: bool) -> Iterator[Step]:
     if view.server is None or process is None or view.facts.oom_kills or restart_loop(view):
         return
     action, uptime = "check its log, unless that was planned", _uptime_seconds(view)
-    if series := _series(view, _RELEVANT_SECONDS / LEAST_EPISODES):
+    if series := _series(view, _RELATED_SECONDS):
         yield Step(f"{server(view.server)} has restarted {len(series)} times in {_span(view, series)}", action)
     elif process.restarts_ns and 0 < uptime <= YOUNG_SECONDS and view.young_seconds is None and not is_troubled:
         yield Step(f"{server(view.server)} restarted {duration(uptime)} ago", action)

@@ -403,8 +403,8 @@ class Engine:
         """Process a segment, and what the headers below it show about its sender."""
         known = self._directions.get(segment.key)
         is_first = known is None
-        is_sampled = is_first or segment.flags & (RST | SYN)
-        is_traceroute = is_sampled and self._senders.feed(packet, segment, is_first=is_first)
+        needs_headers = is_first or segment.flags & (RST | SYN)
+        is_traceroute = needs_headers and self._senders.feed(packet, segment, is_first=is_first)
         if known is not None and known.connection.reply_wait:
             known.connection.reply_wait -= 1
             if known is known.connection.back:

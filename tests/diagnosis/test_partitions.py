@@ -47,7 +47,7 @@ def test_only_voters_that_are_seen_to_be_stopped_prove_that_quorum_is_lost(tmp_p
 
 @pytest.mark.parametrize("name", ["split.leader", "split.leader.probed"])
 def test_the_leader_names_the_smaller_side_as_one_group(name):
-    group = "servers 10.77.0.3, 10.77.0.4 and 10.77.0.5 are unreachable together: check first what they share"
+    group = "servers 10.77.0.3, 10.77.0.4 and 10.77.0.5 are unreachable at the same time: check first what they share"
     assert group in output("health", name)
 
 
