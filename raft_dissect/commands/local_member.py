@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from raft_dissect.capture.capturing import Capturing
     from raft_dissect.capture.detection import Sources
     from raft_dissect.capture.detection.servers import LocalServer
-    from raft_dissect.values import MemberList
+    from raft_dissect.values import Member, MemberList
     from raft_dissect.values.host import HostFacts
 
 _RETRY_SECONDS = 1.0
@@ -156,23 +156,43 @@ def _stopped(options: argparse.Namespace) -> list[str]:
 def inspect_once(options: argparse.Namespace, detected: Sources | None, members: MemberList | None) -> HostFacts | None:
     """Inspect the detected server, before root is dropped. `members` is the result of `load_members`.
 
-    Without a detected server, the facts are only that member list, so that written files include it.
+    Without a detected server, the facts are only a member list, so that written files include it: that of the user, or
+    else that of the server which `--process` selects.
     """
     from raft_dissect.values.host import HostFacts
 
     import_all(["raft_dissect.capture.host_records"])  # needed to write the facts, after root is dropped
     if detected is None:
-        return members and HostFacts(members.members)
+        return HostFacts(members.members) if members else _members_of_traced(options)
+    facts = _inspected(detected.server, members.members if members and options.members else None, options.user)
+    if facts is not None:
+        add_names(options, facts.members)
+    return facts
+
+
+def _members_of_traced(options: argparse.Namespace) -> HostFacts | None:
+    """Return the member list of the only server that `--process` selects.
+
+    The other facts are left out, because their verdicts assume that all of the server's packets are captured.
+    """
+    if not options.process or not sys.platform.startswith("linux"):
+        return None
+    from raft_dissect.capture.detection.servers import find_servers
+    from raft_dissect.capture.processes.finding import selected_processes
+
+    servers = find_servers(selected_processes(options.process)).servers
+    facts = _inspected(servers[0], None, options.user) if len(servers) == 1 and not servers[0].is_standalone else None
+    return facts and facts.lasting()
+
+
+def _inspected(server: LocalServer, members: tuple[Member, ...] | None, user: str | None) -> HostFacts | None:
+    """Return the facts about a running server; None if they lack its members."""
     from raft_dissect.host.inspection import Target
     from raft_dissect.host.watch import HostWatch
 
-    target = Target(detected.server, members=members.members if members and options.members else None)
-    with HostWatch(target, options.user) as watch:
+    with HostWatch(Target(server, members=members), user) as watch:
         facts = watch.wait()
-    if facts is None or not facts.members:
-        return None
-    add_names(options, facts.members)
-    return facts
+    return facts if facts is not None and facts.members else None
 
 
 def with_inspection(

@@ -8,22 +8,22 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from raft_dissect.capture.processes.finding import KNOWN, processes_of
+from raft_dissect.capture.processes.finding import selected_processes
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Sequence
 
 _RAFT_FILE = re.compile(r"open-\d+|dqlite-lock")
 """Files that a server keeps open in its data directory."""
 
 
-def database_devices(processes: Iterable[str]) -> dict[int, str]:
+def database_devices(processes: Sequence[str]) -> dict[int, str]:
     """Return the data directories of the given processes, by device. Requires root.
 
     The processes are specified in the same way as for `--process`.
     """
     found = {}
-    for pid in _pids(processes):
+    for pid in selected_processes(processes):
         with suppress(OSError):
             for descriptor in Path(f"/proc/{pid}/fd").iterdir():
                 with suppress(OSError):  # the descriptor was closed meanwhile
@@ -31,12 +31,3 @@ def database_devices(processes: Iterable[str]) -> dict[int, str]:
                     if _RAFT_FILE.fullmatch(name):
                         found[descriptor.stat().st_dev] = folder
     return found
-
-
-def _pids(processes: Iterable[str]) -> Iterator[int]:
-    for given in processes:
-        if given.isdecimal():
-            yield int(given)
-        else:
-            for name in KNOWN if given == "auto" else [given]:
-                yield from processes_of(name)

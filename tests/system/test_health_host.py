@@ -68,6 +68,18 @@ def test_a_follower_knows_the_current_roles_and_a_saved_capture_gives_the_same_r
     assert members[0]["Address"] in [history.address for history in histories if history.segments]
 
 
+def test_a_traced_server_supplies_its_member_list(cluster: GoCluster, tmp_path: Path) -> None:
+    """A follower exchanges messages only with the leader, so its traffic does not reveal the third voter."""
+    file = str(tmp_path / "traced.pcapng")
+    live = [*COMMAND, "live", "--process", str(cluster.servers[2].pid), "--for", "3", "--user", "root", "--write", file]
+    subprocess.run(
+        [*cluster.network.command(2), *live], capture_output=True, env=environment(), timeout=120, check=True
+    )
+    saved = run("health", "--json", file).records[0]["members"]
+    listed = cluster.servers[1].do("members")["members"]
+    assert {(member["id"], member["role"]) for member in saved} == {(member["ID"], "voter") for member in listed}
+
+
 def test_the_kernel_reports_the_segments_that_the_firewall_drops(cluster: GoCluster, tmp_path: Path) -> None:
     """Only the probes connect from one follower to the other."""
     file = str(tmp_path / "filtered.pcapng")

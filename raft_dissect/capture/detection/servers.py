@@ -18,7 +18,7 @@ from raft_dissect.capture.processes.finding import KNOWN, name_of, other_process
 from raft_dissect.util.addresses import split
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from raft_dissect.capture.detection.member_lists import StoredMembers
     from raft_dissect.capture.processes.finding import Ends
@@ -71,11 +71,11 @@ class Scan(NamedTuple):
     """The processes that this user is not permitted to inspect."""
 
 
-def find_servers() -> Scan:
-    """Inspect all processes."""
+def find_servers(processes: Iterable[int] | None = None) -> Scan:
+    """Inspect some processes, by default all."""
     servers: dict[tuple[int, ...], LocalServer] = {}
     denied = []
-    for pid in other_processes():
+    for pid in other_processes() if processes is None else sorted(processes):
         try:
             if (server := inspect(pid)) is not None:
                 # A forked child has the sockets of its parent, which usually has the lower PID.

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
 KNOWN = ("lxd", "incusd", "k8s-dqlite", "k8sd", "jujud", "jujuagentd", "microcephd", "microovnd", "microcloudd")
 """The programs that `--process auto` traces. They store their data in dqlite and encrypt server-to-server traffic."""
@@ -54,6 +54,17 @@ def processes_of(name: str) -> list[int]:
     """Return the PIDs of all other processes that have the given name."""
     kept = os.fsdecode(os.fsencode(name)[:NAME_SIZE])
     return [process for process in other_processes() if name_of(process) == kept]
+
+
+def program_names(given: Iterable[str]) -> list[str]:
+    """Return the process names among the arguments of `--process`, with the known programs for `auto`."""
+    return [name for target in given if not target.isdecimal() for name in (KNOWN if target == "auto" else (target,))]
+
+
+def selected_processes(given: Sequence[str]) -> set[int]:
+    """Return the PIDs that the arguments of `--process` select now."""
+    named = {process for name in program_names(given) for process in processes_of(name)}
+    return named | {int(target) for target in given if target.isdecimal()}
 
 
 def name_of(process: int) -> str:

@@ -10,7 +10,7 @@ from raft_dissect.capture.drops import PendingDrops, discarded, dropped
 from raft_dissect.capture.errors import ProcessGoneError
 from raft_dissect.capture.interfaces.live import RING_SIZE
 from raft_dissect.capture.processes.conversations import Conversations
-from raft_dissect.capture.processes.finding import KNOWN, is_running, name_of, processes_of, service_of
+from raft_dissect.capture.processes.finding import is_running, name_of, processes_of, program_names, service_of
 from raft_dissect.capture.processes.lifecycle import Lifecycle
 from raft_dissect.capture.processes.permission import check_system, refused
 from raft_dissect.capture.processes.program import Kind, Program
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from raft_dissect.capture.processes.packets import Packets
     from raft_dissect.capture.shutdown import Shutdown
 
-ANY = "auto"
 _CLOCK_ERROR_NS = 1_000_000
 _LOSING_NS = 1_000_000_000
 _COUNT_SECONDS = 1.0
@@ -271,5 +270,4 @@ def _targets(given: Sequence[str] | FollowedServer) -> tuple[list[int], list[str
     """Return the PIDs to trace now, and the names of the processes to trace when they start."""
     if isinstance(given, FollowedServer):
         return [given.pid], list(given.programs)
-    names = [name for target in given if not target.isdecimal() for name in (KNOWN if target == ANY else (target,))]
-    return [int(target) for target in given if target.isdecimal()], names
+    return [int(target) for target in given if target.isdecimal()], program_names(given)
