@@ -120,7 +120,7 @@ def _reconnections(view: HostView, started_ns: int, ages_ms: Mapping[ServerName,
     if ages:
         yield Step(
             f"the Raft connections with {servers(list(ages))} are only {duration(max(ages.values()))} old",
-            "unless a promotion or a restart explains that, check the logs and the network",
+            "unless that follows a promotion or a planned restart, run `health` there, then check the network",
         )
 
 

@@ -227,7 +227,7 @@ def _advice(facts: ClusterFacts, lost: _Lost, members: Quorum, observers: Sequen
         action, unreached = for_router_resets(lost.names), quorum_out_of_reach(facts, members)
         return Advice(f"{action}; {no_recovery(unreached)}" if unreached else action)
     if lost.blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in lost.missing):
-        return Advice(f"check {_own_side(observers)} first, then {servers(lost.suspects)}", elsewhere)
+        return Advice(f"check {_own_side(observers)} first, then {servers(sorted(lost.suspects, key=str))}", elsewhere)
     voters = [absence for absence in lost.missing if absence.server not in members.others]
     members = members._replace(missing=tuple(voters or lost.missing))
     if unreached := quorum_out_of_reach(facts, members):
