@@ -16,7 +16,7 @@ from raft_dissect.diagnosis.missing import rejection_before
 from raft_dissect.diagnosis.partitions import for_router_resets
 from raft_dissect.diagnosis.words import bring_back, server, servers
 from raft_dissect.util.references import joined
-from raft_dissect.util.units import duration
+from raft_dissect.util.units import SECOND_NS, duration
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
@@ -35,6 +35,7 @@ _ABSENCES: dict[AbsenceKind, Step] = {
     "unresponsive": Step("is unresponsive", "check its process and the network to it"),
 }
 _CHECK_RESTART = "check its log, unless a restart was planned"
+_MAX_BACKOFF_NS = 120 * SECOND_NS
 _CLOSED = ("firewall", "not_listening")
 
 
@@ -370,6 +371,11 @@ def capture_at(facts: ClusterFacts, health: Health) -> str:
         action = "check that the member list is current, that the leader can resolve and reach each voter, and the MTU"
         unseen = health.members.unseen
         return f"run `sudo raft-dissect health` on {servers(unseen)}; {action}" if unseen and facts.hosts else action
+    first = min(filter(None, (found.first_seen for found in facts.servers)), default=facts.end)
+    is_long = first and facts.end and facts.end.time_ns - first.time_ns >= _MAX_BACKOFF_NS
+    if is_long and facts.vantage in (None, leader):
+        action = "add --members, or --servers with the number of voters and stand-bys"
+        return action if facts.vantage else f"capture on the leader ({server(leader)}); if you already did, {action}"
     if facts.vantage == leader:
         return "capture for 2 minutes, or add --members"
     where = f"capture on the leader ({server(leader)})"

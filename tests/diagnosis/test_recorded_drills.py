@@ -217,3 +217,9 @@ def test_frequent_vote_requests_do_not_end_an_mtu_fault_while_tcp_waits_to_retra
 def test_the_vote_requests_of_a_spare_stay_explained_after_more_changes_of_membership():
     (folder,) = (TEST_DATA / "drills").glob("57835-*")
     assert not judge_view(folder, TRUTHS[folder], TRUTHS[folder].views[0], commands=COMMANDS)[0].false
+
+
+def test_a_capture_of_two_minutes_is_not_told_to_capture_for_two_minutes():
+    step = diagnosed(26045, "at6.wire.whole").health["next_step"]
+    assert "2 minutes" not in step
+    assert "--members" in step
