@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.state.losses import lossless_peers
 from raft_dissect.cluster.thresholds import MEASURABLE_LOSSES
 from raft_dissect.diagnosis.findings import Advice, Description, Finding, last_end
 from raft_dissect.diagnosis.words import seconds_between, server, servers
@@ -60,7 +61,7 @@ def _lossy_links(facts: ClusterFacts) -> Iterator[Finding]:
         name = max(ends, key=Counter(end for link in links for end in link).__getitem__)
         own = [fault for fault in faults if name in (fault.sender, fault.receiver)]
         faults = [fault for fault in faults if fault not in own]
-        yield _finding(name, own)
+        yield _finding(facts, name, own)
 
 
 def _summary(faults: Sequence[LinkFault], where: str) -> str:
@@ -74,10 +75,13 @@ def _summary(faults: Sequence[LinkFault], where: str) -> str:
     return f"{loss} {where}"
 
 
-def _finding(name: ServerName, faults: Sequence[LinkFault]) -> Finding:
+def _finding(facts: ClusterFacts, name: ServerName, faults: Sequence[LinkFault]) -> Finding:
     peers = tuple(dict.fromkeys(end for fault in faults for end in (fault.sender, fault.receiver) if end != name))
     lost = sum(fault.times for fault in faults)
-    if len(peers) > 1:
+    if len(peers) > 1 and (lossless := lossless_peers(facts, name)):
+        where = f"between {server(name)} and {servers(sorted(peers, key=str))}, but not {servers(lossless, 'or')}"
+        check = "the path that the lossy links share, such as an uplink or a link between sites,"
+    elif len(peers) > 1:
         where = f"at {server(name)}, on its links to {servers(peers)}"
         check = f"the interface of {server(name)} and the path that those links share"
     else:

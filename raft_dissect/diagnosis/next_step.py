@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.hosts import is_sending
+from raft_dissect.cluster.state.losses import lossless_peers
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.recurrence import recurring
 from raft_dissect.cluster.thresholds import STABLE_NS
@@ -306,6 +307,8 @@ def _faults(
 
 def _remedy(facts: ClusterFacts, finding: Finding) -> Step | None:
     """Return what to say about the first server of a finding. It may be healthy if the other end is cut off."""
+    if finding.kind == "retransmissions" and lossless_peers(facts, finding.servers[0]):
+        return None
     if finding.kind != "firewall":
         return KINDS[finding.kind].remedy
     name = finding.servers[0]

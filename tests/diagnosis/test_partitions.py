@@ -105,3 +105,10 @@ def test_a_tcpdump_with_only_the_clients_of_the_smaller_side_names_the_addresses
     """Voter 10.77.0.4 and stand-by .3 were cut off from voters .1 and .2 before the capture."""
     line = run("health", str(TEST_DATA / "reported/split-without-raft.pcap.xz")).out
     assert "for 10.77.0.1 and 10.77.0.2 get no reply" in line
+
+
+def test_a_link_without_loss_clears_the_interface_of_the_leader():
+    """The router drops 20 % of the packets between leader 10.77.1.1 or 10.77.4.4 and the other three members."""
+    line = output("health", "lossy-site")
+    assert "but not server 10.77.4.4: check the path that the lossy links share" in line
+    assert "interface" not in line

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from math import lgamma, log
 from typing import TYPE_CHECKING
 
@@ -13,7 +14,7 @@ from raft_dissect.cluster.state.backlogs import is_congested
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, PathFact, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import Loss
     from raft_dissect.values import Place
@@ -23,6 +24,8 @@ _IMPROBABLE = 10
 _RECOVERED_SEGMENTS = _IMPROBABLE / thresholds.MIN_LOSS_RATE
 _ORDINARY_LOSS_RATE, _SIGNIFICANCE = 0.005, 0.002
 """A path through the internet may lose this fraction. A lossy link must be this unlikely at that rate."""
+_MISSING_LOSSES = 5
+"""A link with the same rate shows none of so many expected losses with a probability below 1 %."""
 _CONGESTION_LOSS_RATE = 0.05
 """TCP finds the capacity of a slow link by overflowing its queue, which loses up to about this fraction."""
 
@@ -93,6 +96,30 @@ def _is_overshoot(loss: LinkFault, evidence: Evidence) -> bool:
     runs = (run for current in latest if current for run in (current, current.finished))
     begun = (run for run in runs if run and 0 <= first_ns - run.first.time_ns <= thresholds.TOGETHER_NS)
     return any(min(run.last_ns, evidence.end.time_ns) - last_ns > last_ns - first_ns for run in begun)
+
+
+def lossless_peers(facts: ClusterFacts, name: ServerName) -> list[ServerName]:
+    """Return the peers that lost nothing while a server's other links did, which clears that server's own interface.
+
+    An interface can lose packets in one direction only, so the traffic must flow as on a lossy link.
+    """
+    faults = [fault for fault in facts.link_faults if fault.kind == "loss" and name in fault[:2]]
+    paths = [path for path in facts.paths if name in path[:2]]
+    lossy = {end for link in (*faults, *(path for path in paths if path.retransmissions)) for end in link[:2]}
+    expected: Counter[ServerName] = Counter()
+    for path in (path for path in paths if not lossy.issuperset(path[:2])):
+        is_outbound = path.sender == name
+        peer = path.receiver if is_outbound else path.sender
+        alike = (fault for fault in faults if (fault.sender == name) == is_outbound)
+        expected[peer] += round(max((_expected_losses(facts, path, peer, fault) for fault in alike), default=0))
+    return sorted((peer for peer, count in expected.items() if count >= _MISSING_LOSSES), key=str)
+
+
+def _expected_losses(facts: ClusterFacts, path: PathFact, peer: ServerName, fault: LinkFault) -> float:
+    """Return how many segments a path with steady traffic would have lost during a fault, at the fault's rate."""
+    first_ns, last_ns = path.place.time_ns, (facts.last_seen(peer) or path.place).time_ns
+    shared_ns = min(last_ns, fault.last.time_ns) - max(first_ns, fault.place.time_ns)
+    return (fault.loss_rate or 0) * path.segments * shared_ns / (last_ns - first_ns) if shared_ns > 0 else 0
 
 
 def is_lossy(losses: Iterable[LinkFault], names: set[ServerName], first: Place, last: Place) -> bool:
