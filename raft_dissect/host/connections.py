@@ -44,8 +44,8 @@ _WINDOW = slice(228, 232)
 _MIN_FAILURES = 2
 _EXCHANGE = struct.Struct("=44xI4xI64xQ24xII")
 """`struct tcp_info`: the fields of `_Exchange`."""
-_MIN_HELLO_BYTES = 200
-"""A ClientHello is longer. Without TLS, the first write is a protocol version or Raft's short handshake."""
+_HELLO_BYTES = range(200, 4096)
+"""The size of a ClientHello. Without TLS, the first write is shorter, and a Raft connection never receives data."""
 _MIN_SEGMENT_BYTES = 1200
 _UNREAD = slice(56, 60)
 """`idiag_rqueue` in `struct inet_diag_msg`: the bytes that have arrived in order, and that the process has not read."""
@@ -86,7 +86,7 @@ class _Exchange(NamedTuple):
     def awaits_server_hello(self) -> bool:
         """Whether the peer's host has acknowledged one write of a ClientHello's size, and has sent no data."""
         is_one_write = self.segments_out <= 1 + self.acknowledged_bytes // _MIN_SEGMENT_BYTES
-        return is_one_write and self.acknowledged_bytes >= _MIN_HELLO_BYTES and not self.segments_in
+        return is_one_write and self.acknowledged_bytes in _HELLO_BYTES and not self.segments_in
 
 
 class _TcpInfo(NamedTuple):

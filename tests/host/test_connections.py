@@ -130,6 +130,7 @@ def _are_all_duplicates(network):
         ([300], b"x", False),
         ([8], b"", False),  # dqlite's protocol version
         ([8, 300], b"", False),  # Raft without TLS, which gets no response on the same connection
+        ([8, 20_000], b"", False),  # the same, with so many entries that they could be one write
     ],
 )
 def test_only_an_unanswered_write_of_the_size_of_a_client_hello_is_a_stalled_handshake(writes, response, is_stalled):
