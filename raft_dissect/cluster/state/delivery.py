@@ -178,11 +178,11 @@ class Delivery:
         return any(found.found is None and found.accepted is None and not found.is_over for found in held)
 
     def _may_be_in_backoff(self, begun: Place, until: Place) -> bool:
-        """Whether the responses may be waiting for a TCP retransmission, after an outage that left no trace.
+        """Whether the responses may be waiting for a TCP retransmission, after an outage that may have left no trace.
 
         That looks like a hang until the server leaves a handshake unanswered, or its connection proves to be idle.
         """
-        if self._was_disconnected(until) or self._has_lost_segment(begun):
+        if self._was_disconnected(until) or self._has_lost_segment(begun) or self._was_unreachable(begun, until):
             return True
         first = self._evidence.raft_to(self._name).first_from(self._evidence.since_ns)
         if first is None or self._raft.last_until(begun.time_ns) is not None:
@@ -191,6 +191,19 @@ class Delivery:
             return True  # it served clients without responding to requests
         is_long = until.time_ns - first.time_ns >= thresholds.BACKOFF_NS
         return not (is_long or self.has_idle_connection())
+
+    def _was_unreachable(self, begun: Place, until: Place) -> bool:
+        """Whether an outage has only just ended, and the server has sent no message since it began.
+
+        The connection for its responses has its own backoff, which can last as long again as the outage.
+        """
+        own = (lost for lost in self._facts.unreached if (lost.receiver, lost.kind) == (self._name, "unacknowledged"))
+        return any(
+            until.time_ns - ended.time_ns < ended.time_ns - lost.place.time_ns
+            and not self._raft.within(lost.place.time_ns + thresholds.IN_FLIGHT_NS, begun.time_ns)
+            for lost in own
+            if (ended := lost.ended) and ended.time_ns <= begun.time_ns + thresholds.TOGETHER_NS
+        )
 
     def _has_lost_segment(self, begun: Place) -> bool:
         """Whether the silence began with a hole in the server's own stream, behind which its messages are waiting."""
