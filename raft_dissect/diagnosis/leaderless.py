@@ -183,7 +183,7 @@ def _stalled(facts: ClusterFacts, shortage: Shortage, ended: Place) -> bool:
     A leader without a quorum steps down within two election timeouts. If it did not, the voters were others.
     """
     members, leader = shortage.members, facts.acting_leader(shortage.first.time_ns)
-    if leader is None or not (members.all_vote and members.shows_all):
+    if leader is None or not (members.all_vote and members.shows_all) or _had_other_roles(facts, shortage):
         return False
     is_missing = any(absence.server == leader.leader for absence in members.missing)
     led = seconds_between(shortage.first, min(ended, leader.last))
@@ -191,6 +191,13 @@ def _stalled(facts: ClusterFacts, shortage: Shortage, ended: Place) -> bool:
         return False
     gaps = [gap[:2] for gap in facts.leaderless] + [gap[:2] for gap in facts.leader_unknown if leader.last < ended]
     return not any(first <= ended and last >= shortage.first for first, last in gaps)
+
+
+def _had_other_roles(facts: ClusterFacts, shortage: Shortage) -> bool:
+    """Whether the user's member list was saved at another time: one of its spares took part in Raft in a shortage."""
+    is_undated = bool(facts.rosters) and not (facts.rosters[-1].place or facts.configuration)
+    spares = (name for name, member in facts.listed if member.role == "spare")
+    return is_undated and any(seen >= shortage.first for name in spares if (seen := facts.last_seen(name)))
 
 
 def around(facts: ClusterFacts, interval: Leaderless) -> tuple[Leadership | None, Leadership | None]:

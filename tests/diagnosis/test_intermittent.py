@@ -184,6 +184,13 @@ def test_packets_that_a_switch_floods_while_a_host_is_unplugged_prove_no_firewal
     assert "firewall" not in [finding.kind for finding in findings]
 
 
+def test_a_follower_does_not_call_servers_unreachable_long_after_the_last_overheard_attempt():
+    """The leader reaches the stand-bys again after 10 s. The switch then stops flooding their packets."""
+    report = analyze(TEST_DATA / "reported/overheard-until-back.pcap.xz")
+    assert [(found.kind, found.may_continue) for found in report.findings if found.ended] == [("server_gone", True)] * 2
+    assert conditions(report)[0].state == "unknown"
+
+
 def test_the_time_between_two_outages_of_a_link_is_not_counted_as_blocked():
     def blocked(first, last):
         begun, ended = (Place(START + second * SECOND, second) for second in (first, last))

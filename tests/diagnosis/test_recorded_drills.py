@@ -223,3 +223,24 @@ def test_a_capture_of_two_minutes_is_not_told_to_capture_for_two_minutes():
     step = diagnosed(26045, "at6.wire.whole").health["next_step"]
     assert "2 minutes" not in step
     assert "--members" in step
+
+
+def missing(output):
+    return {event["server"] for event in output.events if event["event"] == "server_missing"}
+
+
+def test_one_heartbeat_that_a_switch_floods_does_not_make_its_receiver_unreachable():
+    """The capture is at a follower. Leader 10.77.0.3 keeps reaching 10.77.0.5, which is on the same side."""
+    assert missing(diagnosed(59611, "at2.wire.whole")) == {"10.77.0.1", "10.77.0.4"}
+
+
+def test_attempts_that_a_switch_floods_until_the_leader_is_back_show_no_lasting_firewall():
+    """The capture is at fd77::6. It does not show that fd77::3 and fd77::5 reach the leader again."""
+    output = diagnosed(59908, "at6.wire.late")
+    assert missing(output) == {"fd77::1"}
+    assert output.health["state"] == "unknown"
+
+
+def test_a_server_that_ignored_connections_for_five_seconds_stays_reported():
+    findings = diagnosed(59903, "at2.wire.late").findings
+    assert "10.77.0.7" in [finding["servers"][0] for finding in findings if finding["ended"]]

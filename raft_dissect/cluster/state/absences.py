@@ -27,6 +27,7 @@ from raft_dissect.cluster.state.hosts import inspected, refuses_while_running
 from raft_dissect.cluster.state.losses import is_lossy
 from raft_dissect.cluster.state.observable import bypasses_capture
 from raft_dissect.cluster.state.observer import Observers
+from raft_dissect.cluster.state.overheard import is_between_others, last_overheard
 from raft_dissect.cluster.state.partitions import cut_off
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.reinstalled import displaced
@@ -203,7 +204,8 @@ def _is_long_enough(absence: Absence, facts: ClusterFacts, end: Place) -> bool:
 def _kept_failing(absence: Absence, facts: ClusterFacts) -> bool:
     """Whether an absence began with repeated failures to connect, whose pace does not depend on Raft's timers."""
     own = (lost for lost in facts.unreached if (lost.receiver, lost.place) == (absence.server, absence.place))
-    return any(lost.kind == "unreachable" and lost.times >= thresholds.MIN_REFUSALS for lost in own)
+    kinds = ("unreachable", "unanswered") if absence.ended else ("unreachable",)
+    return any(lost.kind in kinds and lost.times >= thresholds.MIN_REFUSALS for lost in own)
 
 
 def is_hang_of_replaced_leader(absence: Absence, facts: ClusterFacts) -> bool:
@@ -225,20 +227,24 @@ def _unreached(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Itera
     if outage.is_up or gap is None or _is_stray_attempt(gap, outage, evidence):
         return
     is_pause = _is_pause(gap, outage, evidence)
-    if is_pause and (gap.until or evidence.end).time_ns - first.time_ns < thresholds.RETRY_NS:
+    # Until the link has recovered, the next failure may show a firewall instead.
+    least_ns = thresholds.BLOCKED_NS if outage.ended else thresholds.RETRY_NS
+    if is_pause and (gap.until or evidence.end).time_ns - first.time_ns < least_ns:
         return  # slow Raft timers explain a longer silence, but not why TCP failed for so long
     since = gap.since or first
     begun = since if first.time_ns - since.time_ns <= evidence.timing.campaign_ns else first
     ended = gap.until or next((failure.back for failure in outage.failures if failure.back and not failure.ended), None)
     if ended and _awaits_attempt(outage, ended, evidence):
         ended = None
+    is_unsure = is_pause and not is_between_others(outage, facts.vantage)  # a switch floods nothing for a linked host
     # An ICMP error from the address itself comes from a host that forwards the port, or from a NAT in front of it.
-    is_unsure = is_pause or any(failure.by in evidence.hosts(name) for failure in outage.failures)
+    is_unsure = is_unsure or any(failure.by in evidence.hosts(name) for failure in outage.failures)
     is_unsure = is_unsure or _may_be_filtered(gap, outage, evidence) or _is_between_rounds(name, gap, facts)
     if is_unsure or _is_seen_by_non_voter(gap, outage, facts, evidence) or _has_unknown_source(outage, facts, evidence):
-        yield Episode(name, attempts(), first, begun, ended)
+        episode = Episode(name, attempts(), first, begun, ended)
     else:
-        yield Episode(name, attempts("host unanswered"), first, begun, ended, "unacknowledged", outage.ended)
+        episode = Episode(name, attempts("host unanswered"), first, begun, ended, "unacknowledged", outage.ended)
+    yield episode if ended else episode._replace(unwatched=last_overheard(outage, facts, evidence))
 
 
 def _awaits_attempt(outage: Outage, heard: Place, evidence: Evidence) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
-from raft_dissect.cluster.state.overheard import without_overheard
+from raft_dissect.cluster.state.overheard import may_be_flooded, without_overheard
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -30,12 +30,18 @@ def capture_point(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
     if len(facts.hosts) == 1 and facts.hosts[0].server is not None:
         return facts.hosts[0].server
     name = _serving_alone(evidence) or evidence.vantage
+    if any(lost.sender == name and may_be_flooded(lost, facts, evidence) for lost in facts.unreached):
+        return None
     failures = [failure for failure in facts.unreached if failure.receiver == name]
     if name is None or not failures or evidence.lifecycle or any(name in found.servers for found in facts.rebindings):
         return name
     peers = {link.receiver for link in evidence.links(name) if link.sender == name}
     peers = peers or {client for client, to, route in evidence.contacts if to == name and route.timelines("served")}
-    is_silent = evidence.packets(name).first_from(failures[0].place.time_ns + thresholds.IN_FLIGHT_NS) is None
+    sent = evidence.packets(name).first_from(failures[0].place.time_ns + thresholds.IN_FLIGHT_NS)
+    # The flooding ends with the host's return. A capture at that host would show its own retransmissions too.
+    has_retried = any(lost.sender == name and lost.times > 1 for lost in facts.unreached)
+    flooded = [failure.last for failure in failures if failure.sender not in peers]
+    is_silent = sent is None or (bool(flooded) and max(flooded) < sent and not has_retried)
     # Keep-alives are flooded too, and long before any attempt fails.
     idle = (ends for *ends, route in evidence.contacts if name in ends and not route.timelines("served"))
     senders = {failure.sender for failure in failures}.union(*idle) - {name}

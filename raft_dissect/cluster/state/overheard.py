@@ -1,6 +1,7 @@
-"""What the neighbour requests of other hosts prove. The requests are broadcast, but the replies are not.
+"""What the packets between other hosts prove. The capture gets some requests, but none of the replies.
 
-A host repeats its requests if their target is gone, but also if it receives nothing, or if it monitors its link.
+Neighbour requests are broadcast. A host repeats them if their target is gone, but also if it receives nothing, or if it
+monitors its link. A switch floods the segments for a MAC address that it has forgotten, until their receiver replies.
 
 Invariant: a requester is judged by what it did during its requests, so that its recovery changes no past verdict.
 """
@@ -9,25 +10,63 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.thresholds import RETRY_NS
+from raft_dissect.cluster.thresholds import RETRY_NS, ROLES_NS
 
 if TYPE_CHECKING:
-    from raft_dissect.cluster.facts import ClusterFacts, LinkFault, Unreached
+    from raft_dissect.cluster.facts import ClusterFacts, LinkFault, ServerName, Unreached
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.cluster.state.outages import Outage
+    from raft_dissect.values import Place
 
 
 def without_overheard(facts: ClusterFacts, evidence: Evidence) -> tuple[Unreached, ...]:
-    """Return the failures without the other hosts' neighbour requests that say nothing about their target."""
-    return tuple(lost for lost in facts.unreached if not _is_inconclusive(lost, facts, evidence))
+    """Return the failures without the other hosts' packets that say nothing about their target."""
+    conclusive = (lost for lost in facts.unreached if not _is_inconclusive(lost, facts, evidence))
+    return tuple(lost for lost in conclusive if not may_be_flooded(lost, facts, evidence))
+
+
+def may_be_flooded(lost: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether one segment is all that has failed, in a capture that may have been taken at a third server."""
+    if (lost.kind, lost.times) != ("unacknowledged", 1) or not _may_be_at_only_peer(lost, lost.place, facts, evidence):
+        return False
+    return all(other == lost for other in facts.unreached if other.receiver == lost.receiver)
+
+
+def _may_be_at_only_peer(link: Outage | Unreached, until: Place, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether just one third server responds to the sender of a link. A capture there looks like the sender's own."""
+    name = link.sender
+    if evidence.is_traced(name) or facts.hosts:
+        return False
+    senders = {found.sender for found in evidence.links(name) if found.receiver == name}
+    peers = [peer for peer in senders if evidence.raft_from(peer, name).last_until(until.time_ns)]
+    return len(peers) == 1 and link.receiver not in peers
 
 
 def until_overheard(fault: LinkFault, facts: ClusterFacts, evidence: Evidence) -> LinkFault:
     """End a fault between two other hosts with its last neighbour request, once the requests have stopped."""
-    is_elsewhere = fault.is_unsent and facts.vantage not in (None, fault.sender, fault.receiver)
+    is_elsewhere = fault.is_unsent and is_between_others(fault, facts.vantage)
     has_stopped = evidence.end.time_ns - fault.last.time_ns >= RETRY_NS
     if fault.ended or not (is_elsewhere and has_stopped) or evidence.drops.first_from(fault.last.time_ns):
         return fault
     return fault._replace(ended=fault.last, may_continue=True)
+
+
+def is_between_others(link: Outage | LinkFault, vantage: ServerName | None) -> bool:
+    """Whether the capture is known to have been taken at neither end of a link."""
+    return vantage not in (None, link.sender, link.receiver)
+
+
+def last_overheard(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Place | None:
+    """Return the last attempt of an outage, if the next is overdue and the capture may not show its success.
+
+    The products try even a spare twice a minute.
+    """
+    if evidence.end.time_ns - outage.last.time_ns <= ROLES_NS + RETRY_NS:
+        return None
+    is_elsewhere = is_between_others(outage, facts.vantage) or _may_be_at_only_peer(
+        outage, evidence.end, facts, evidence
+    )
+    return outage.last if is_elsewhere else None
 
 
 def _is_inconclusive(lost: Unreached, facts: ClusterFacts, evidence: Evidence) -> bool:
