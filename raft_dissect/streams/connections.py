@@ -39,6 +39,7 @@ class Connection:
         "attempts",
         "awaited",
         "back",
+        "before",
         "client",
         "closed",
         "ended_as",
@@ -67,8 +68,8 @@ class Connection:
         self.closed = False
         self.client: Direction | None = None
         """The side that opened the connection, once its SYN has been seen."""
-        self.asked = self.again = first
-        """The first and the last SYN of the client."""
+        self.asked = self.before = self.again = first
+        """The first, the last but one and the last SYN of the client."""
         self.attempts = 0
         """Number of SYNs from the client, excluding capture duplicates."""
         self.answered = False

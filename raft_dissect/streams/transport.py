@@ -118,7 +118,7 @@ class Transport:
             connection.asked = place
         elif connection.client is not direction or not _is_later(segment, _last_of(direction), connection.again, place):
             return
-        connection.again = place
+        connection.before, connection.again = connection.again, place
         connection.attempts += 1
         direction.remember(segment.identification, segment.stamp)
         if _is_syn_overdue(connection):
@@ -299,24 +299,21 @@ class Transport:
         return first + 4 * (last - first) + _NEXT_ATTEMPT_NS
 
     def over(self, connection: Connection, now: int) -> None:
-        """Finish a connection, and report it if its SYN was never answered."""
+        """Finish a connection, and report its unanswered SYNs. A response to the latest one may still be in flight."""
         client = connection.client
-        if client is None or connection.answered or now - connection.again.time_ns < _UNANSWERED_NS:
+        if client is None or connection.answered or connection.given_up or connection.is_traceroute:
             return
-        if connection.given_up or connection.is_traceroute:
+        is_pending = now - connection.again.time_ns < _UNANSWERED_NS
+        attempts, last = connection.attempts - is_pending, connection.before if is_pending else connection.again
+        if not attempts:
             return
         connection.given_up = True
         if connection.attempts == 1 and self._observer.is_amid_refusals(client, connection.asked):
             return  # the client did not retransmit, so it got an RST that the capture lacks
-        event = TransportEvent(
-            client.stream,
-            "unanswered",
-            connection.asked,
-            connection.again,
-            connection.attempts,
-            heard_ns=client.peer.host.last_seen_ns,
+        heard_ns = client.peer.host.last_seen_ns
+        self._events.append(
+            TransportEvent(client.stream, "unanswered", connection.asked, last, attempts, None, heard_ns)
         )
-        self._events.append(event)
 
 
 def _was_spurious(waits: Unacknowledged, acknowledging: Segment) -> bool:

@@ -4,6 +4,7 @@ import pytest
 
 from raft_dissect import analyze
 from raft_dissect.diagnosis import diagnose_cluster
+from tests.support.build import rewriting
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
@@ -16,7 +17,7 @@ from tests.support.paths import TEST_DATA
             20330, "unknown", "several hosts claim the address of server 10.77.0.4", id="a clone of this host"
         ),
         pytest.param(20426, "unknown", "several hosts claim", id="a clone, while the server connects to itself"),
-        pytest.param(20307, "unknown", "another host may have its address", id="a clone, seen briefly"),
+        pytest.param(20307, "unknown", "several hosts claim", id="a clone, seen briefly"),
         pytest.param(
             20334, "degraded", "fd77::1 is on the host of server fd77::2", id="another host refuses the probe"
         ),
@@ -34,6 +35,15 @@ def test_the_line_points_to_the_fault(seed, state, words):
     line = run("health", str(capture)).out
     assert line.startswith(state)
     assert words in line
+
+
+def test_a_second_host_at_the_own_address_is_suspected_before_a_connection_has_failed(tmp_path):
+    (capture,) = (TEST_DATA / "drills").glob("20307-*/*.pcapng.xz")
+    blocks = rewriting.read(capture)
+    earlier = rewriting.prefix(blocks, rewriting.span(blocks)[1] - 300_000_000)
+    assert (
+        "another host may have its address" in run("health", str(rewriting.write(earlier, tmp_path / "a.pcapng"))).out
+    )
 
 
 def test_a_firewall_that_was_opened_during_the_check_is_no_current_fault():

@@ -174,7 +174,8 @@ def test_a_member_without_a_leader_is_not_told_that_no_action_is_needed():
     """The former leader loses 30 % of its packets, and one voter drops all. Statements find the database locked."""
     found = line("locked-without-leader")
     assert "no action" not in found
-    assert found.startswith("unknown: server node1.lab.test left packets from server node3.lab.test unanswered")
+    assert found.startswith("unknown: ")
+    assert "server node2.lab.test is behind a firewall" in found
 
 
 def test_a_routing_rule_that_prohibits_connections_does_not_implicate_the_leaders_firewall():

@@ -143,9 +143,6 @@ _ALWAYS = {
 _EXCEPTIONS = {
     "drops": {
         "without its messages, a peer that has moved is only unreachable": ("services/moved-and-partitioned.pcapng",),
-        "an attempt whose latest SYN is in the last second of a capture is ignored, with its earlier SYNs": (
-            "services/site-drops-syns.probed.pcapng",
-        ),
     },
     "IPv6": {
         "the sockets of a removed IPv6 address send keep-alives, like those of a hung process": (

@@ -406,6 +406,18 @@ def test_a_syn_unanswered_for_a_second_is_reported_at_the_end() -> None:
     assert (event.stream.source.port, event.place.frame, event.last.frame, event.attempts) == (CLIENT.port, 1, 3, 3)
 
 
+def test_a_syn_in_the_last_second_does_not_excuse_the_earlier_ones() -> None:
+    syn = Connection().syn()
+    packets = [
+        packet._replace(time_ns=START + time * MILLISECOND)
+        for packet, time in zip(
+            capture([numbered(syn, 5), numbered(syn, 6), numbered(syn, 7)]), [0, 1000, 3000], strict=True
+        )
+    ]
+    (event,) = events_of_kind(captures.run(packets), "unanswered")
+    assert (event.place.frame, event.last.frame, event.attempts) == (1, 2, 2)
+
+
 def test_an_attempt_with_an_uncaptured_retransmission_has_not_failed() -> None:
     """The SYNs of 0 and 1 s were captured, the one of 3 s was not, and the one of 7 s is answered."""
     connection = Connection()
