@@ -11,7 +11,7 @@ cdef long long UNKNOWN
 
 cdef class Connection:
     cdef public Direction there, back, client
-    cdef public object first, reset, asked, again, ended_as
+    cdef public object first, reset, asked, before, again, ended_as
     cdef public long long attempts, reply_wait
     cdef public bint ignored, closed, answered, awaited, given_up, ending, lingers, is_on_wire, is_traceroute
 
