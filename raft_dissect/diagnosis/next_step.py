@@ -36,6 +36,7 @@ _ABSENCES: dict[AbsenceKind, Step] = {
     "unresponsive": Step("is unresponsive", "check its process and the network to it"),
 }
 _CHECK_RESTART = "check its log, unless a restart was planned"
+_GIVE_MEMBERS = "add --members, or give the number of voters and stand-bys to `health --servers`"
 _MAX_BACKOFF_NS = 120 * SECOND_NS
 _CLOSED = ("firewall", "not_listening")
 
@@ -376,13 +377,13 @@ def capture_at(facts: ClusterFacts, health: Health) -> str:
         return f"run `sudo raft-dissect health` on {servers(unseen)}; {action}" if unseen and facts.hosts else action
     first = min(filter(None, (found.first_seen for found in facts.servers)), default=facts.end)
     is_long = first and facts.end and facts.end.time_ns - first.time_ns >= _MAX_BACKOFF_NS
-    if is_long and facts.vantage in (None, leader):
-        action = "add --members, or --servers with the number of voters and stand-bys"
-        return action if facts.vantage else f"capture on the leader ({server(leader)}); if you already did, {action}"
     if facts.vantage == leader:
-        return "capture for 2 minutes, or add --members"
-    where = f"capture on the leader ({server(leader)})"
-    return where if facts.vantage is not None else f"{where}; if you already did, capture for 2 minutes"
+        return _GIVE_MEMBERS if is_long else "capture for 2 minutes, or add --members"
+    where, otherwise = (
+        f"capture on the leader ({server(leader)})",
+        _GIVE_MEMBERS if is_long else "capture for 2 minutes",
+    )
+    return where if facts.vantage is not None else f"{where}; if you already did, {otherwise}"
 
 
 def _with_reason(finding: Finding) -> Step:

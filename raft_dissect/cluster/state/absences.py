@@ -236,7 +236,8 @@ def _unreached(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Itera
     ended = gap.until or next((failure.back for failure in outage.failures if failure.back and not failure.ended), None)
     if ended and _awaits_attempt(outage, ended, evidence):
         ended = None
-    is_unsure = is_pause and not is_between_others(outage, facts.vantage)  # a switch floods nothing for a linked host
+    # A switch floods the packets for a host that has lost its link, but not for one behind a firewall.
+    is_unsure = is_pause and not is_between_others(outage, facts.vantage)
     # An ICMP error from the address itself comes from a host that forwards the port, or from a NAT in front of it.
     is_unsure = is_unsure or any(failure.by in evidence.hosts(name) for failure in outage.failures)
     is_unsure = is_unsure or _may_be_filtered(gap, outage, evidence) or _is_between_rounds(name, gap, facts)
