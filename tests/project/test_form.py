@@ -87,6 +87,24 @@ def test_a_c_type_is_imported_from_the_module_that_it_is_cimported_from(name: st
     assert {each: imported.get(each, module) for each, module in cimported.items()} == cimported
 
 
+@pytest.mark.parametrize("name", module_names())
+def test_every_slot_of_a_compiled_class_is_declared(name: str) -> None:
+    """Cython ignores `__slots__`, so that an undeclared attribute fails only when the compiled program sets it."""
+    source = Path(raft_dissect.__file__).parents[1] / f"{name.replace('.', '/')}.py"
+    blocks = re.findall(r"^cdef class (\w+):((?:\n(?: .*)?)*)", source.with_suffix(".pxd").read_text(), re.MULTILINE)
+    declared = {title: {*re.findall(r"\w+", body)} for title, body in blocks}
+    undeclared = [
+        f"{found.name}.{slot}"
+        for found in ast.parse(source.read_text()).body
+        if isinstance(found, ast.ClassDef) and found.name in declared
+        for statement in found.body
+        if isinstance(statement, ast.Assign) and ast.unparse(statement.targets[0]) == "__slots__"
+        for slot in ast.literal_eval(statement.value)
+        if slot not in declared[found.name]
+    ]
+    assert undeclared == []
+
+
 def test_no_module_needs_cython_to_run() -> None:
     assert [name for name in module_names() if "cython" in vars(uncompiled(name))] == []
     assert "Cython" not in sys.modules
