@@ -183,6 +183,9 @@ def _writes_succeed(facts: ClusterFacts, lasting: Sequence[Finding], *, has_quor
         return False if fails else None
     if fails:  # some clients may get through while others fail
         return False if end.time_ns - write.time_ns >= FAILING_NS else None
+    looping = {part.servers[0] for part in parts if part.kind == "restart_loop" and not part.ended}
+    if facts.current_leader is not None and facts.current_leader.leader in looping:
+        return None  # an only voter commits between its exits
     return True if has_quorum and not any(gap.last > write for gap in facts.leaderless) else None
 
 
