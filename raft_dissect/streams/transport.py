@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
 _UNANSWERED_NS = 1_000_000_000
 """The initial retransmission timeout of a SYN (RFC 6298, section 2)."""
+_MIN_EARLIER_SYNS = 3
+"""A pending attempt counts after so many unanswered SYNs. A congested link loses fewer."""
 _ASKING_NS = 4_000_000_000
 """If SYNs go unanswered for this long, ordinary packet loss no longer explains it."""
 _NEXT_ATTEMPT_NS = 5_000_000_000
@@ -305,7 +307,7 @@ class Transport:
             return
         is_pending = now - connection.again.time_ns < _UNANSWERED_NS
         attempts, last = connection.attempts - is_pending, connection.before if is_pending else connection.again
-        if not attempts:
+        if is_pending and attempts < _MIN_EARLIER_SYNS:
             return
         connection.given_up = True
         if connection.attempts == 1 and self._observer.is_amid_refusals(client, connection.asked):

@@ -63,7 +63,7 @@ def test_the_fault_of_a_standby_does_not_end_the_watch_while_a_voter_is_unexplai
     """go-dqlite with four members. The leader's link to the stand-by is blocked, and a voter was killed afterwards."""
     report = analyze(TEST_DATA / "services/voter-refuses-once.pcapng.xz")
     (found,) = conditions(report)
-    assert (found.state, needs_long_watch(report, (found,))) == ("unknown", True)
+    assert (found.state, needs_long_watch(report, (found,))) == ("degraded", True)
 
 
 def test_a_voter_is_missing_if_the_leaders_kernel_keeps_retransmitting_to_it():

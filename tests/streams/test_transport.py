@@ -406,16 +406,12 @@ def test_a_syn_unanswered_for_a_second_is_reported_at_the_end() -> None:
     assert (event.stream.source.port, event.place.frame, event.last.frame, event.attempts) == (CLIENT.port, 1, 3, 3)
 
 
-def test_a_syn_in_the_last_second_does_not_excuse_the_earlier_ones() -> None:
+@pytest.mark.parametrize(("syns", "failed"), [(3, []), (4, [3])])
+def test_a_syn_in_the_last_second_does_not_excuse_three_earlier_ones(syns: int, failed: list[int]) -> None:
     syn = Connection().syn()
-    packets = [
-        packet._replace(time_ns=START + time * MILLISECOND)
-        for packet, time in zip(
-            capture([numbered(syn, 5), numbered(syn, 6), numbered(syn, 7)]), [0, 1000, 3000], strict=True
-        )
-    ]
-    (event,) = events_of_kind(captures.run(packets), "unanswered")
-    assert (event.place.frame, event.last.frame, event.attempts) == (1, 2, 2)
+    frames = capture([numbered(syn, 5 + number) for number in range(syns)])
+    packets = [packet._replace(time_ns=START + number * 1000 * MILLISECOND) for number, packet in enumerate(frames)]
+    assert [event.attempts for event in events_of_kind(captures.run(packets), "unanswered")] == failed
 
 
 def test_an_attempt_with_an_uncaptured_retransmission_has_not_failed() -> None:
