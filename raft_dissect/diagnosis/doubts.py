@@ -432,8 +432,8 @@ def _slow_servers(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) ->
     """Return the servers whose disks may explain a doubt."""
     if starved := [view.server for view in facts.hosts if view.server is not None and view.is_starved]:
         return starved  # it also reads the others' responses late
-    runs = current_slow_stores(facts).items()
-    slow = [name for name, run in runs if run.is_repeated or run.mean_seconds >= _LONG_STALL_SECONDS]
+    runs = (run for run in current_slow_stores(facts).values() if not run.is_lossy)
+    slow = [run.follower for run in runs if run.is_repeated or run.mean_seconds >= _LONG_STALL_SECONDS]
     is_long = doubt.kind in ("slow", "unanswered") and doubt.seconds >= _LONG_STALL_SECONDS
     if doubt.server is not None:
         return [doubt.server] if is_long else slow

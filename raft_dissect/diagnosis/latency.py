@@ -145,7 +145,7 @@ def _from_runs(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _is_sustained(facts: ClusterFacts, run: SlowStores) -> bool:
     """Whether a run is long, and no outage, packet loss or catch-up explains it."""
-    if run.writes < _MIN_RUN or seconds_between(run.first, run.last) < _MIN_SECONDS:
+    if run.is_lossy or run.writes < _MIN_RUN or seconds_between(run.first, run.last) < _MIN_SECONDS:
         return False
     pair = {run.leader, run.follower}
     spans = [(absence.begun, absence.ended) for absence in facts.absences if absence.server in pair]

@@ -6,6 +6,7 @@ leader, and their writes succeed. In `split.former-leader`, LXD's node1 reaches 
 
 import pytest
 
+from tests.support.build import rewriting
 from tests.support.build.hosts import host, write_inspected
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
@@ -112,3 +113,13 @@ def test_a_link_without_loss_clears_the_interface_of_the_leader():
     line = output("health", "lossy-site")
     assert "but not server 10.77.4.4: check the path that the lossy links share" in line
     assert "interface" not in line
+
+
+def test_loss_is_not_taken_for_a_slow_disk_before_its_rate_can_be_measured(tmp_path):
+    """In the first 6.9 s, retransmissions delay four writes to 10.77.3.3. All disks are equally fast."""
+    blocks = rewriting.read(TEST_DATA / "services/lossy-site.pcapng.xz")
+    first = rewriting.prefix(blocks, rewriting.span(blocks)[0] + 6_900_000_000)
+    path = str(rewriting.write(first, tmp_path / "first.pcapng"))
+    assert "Packet loss between" in run("report", path).out
+    assert "slow to persist" not in run("report", path).out
+    assert "disk" not in run("health", path).out

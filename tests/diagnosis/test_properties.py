@@ -68,6 +68,7 @@ _ALWAYS = {
         "leaders-crash",
         "locked-without-leader",
         "lossy-leader.probed",
+        "lossy-site",
         "mid-transfer.follower",
         "outbound-icmp",
         "own-link-flaps.probed",
@@ -141,9 +142,6 @@ _ALWAYS = {
 }
 """By law: parts of the names of the captures that are in every sample, because each tests a rule of its own."""
 _EXCEPTIONS = {
-    "prefix": {
-        "until its loss is measurable, a lossy link looks like a slow follower": ("services/lossy-site.pcapng",),
-    },
     "drops": {
         "without its messages, a peer that has moved is only unreachable": ("services/moved-and-partitioned.pcapng",),
     },

@@ -217,6 +217,8 @@ class SlowStores(NamedTuple):
     """Their mean latency without the network round trip. In encrypted traffic, this is a lower bound."""
     is_repeated: bool = True
     """False if a single stall can have delayed all of them."""
+    is_lossy: bool = False
+    """Whether the link lost enough segments meanwhile to explain the latency, however fast the follower is."""
 
 
 class CommitStall(NamedTuple):

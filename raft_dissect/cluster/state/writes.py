@@ -46,7 +46,7 @@ def with_writes(facts: ClusterFacts, evidence: Evidence, progresses: Sequence[Pr
     for progress in progresses:
         if progress.slow is not None:
             pair = progress.leader.resolved.name, progress.follower.resolved.name
-            stores += _slow_stores(*pair, progress.slow.runs, _round_trip(*pair, facts, evidence))
+            stores += _slow_stores(*pair, progress.slow.runs, facts, evidence)
     facts = facts._replace(last_commit=commit, slow_stores=tuple(stores))
     facts = facts._replace(commit_stalls=_commit_stalls(facts, evidence, progresses))
     return with_client_writes(facts, evidence, progresses)
@@ -113,7 +113,7 @@ def with_estimated_writes(
         # A dropped response looks like a late one, because TLS records do not show which request they answer.
         if runs := [run for run in link.slow.runs if not evidence.drops.within(run.first_ns, run.last_ns)]:
             pair = link.sender, link.receiver.host
-            stores += _slow_stores(*pair, runs, _round_trip(*pair, facts, evidence))
+            stores += _slow_stores(*pair, runs, facts, evidence)
     facts = facts._replace(slow_stores=tuple(stores))
     uneven = [WriteDoubt("uneven", uneven_seconds)] if uneven_seconds else []
     return facts._replace(write_doubt=next(chain(_doubts(facts, evidence), uneven, _recent_drops(evidence)), None))
@@ -196,10 +196,13 @@ def _distant(leader: ServerName, evidence: Evidence) -> dict[ServerName, float]:
 
 
 def _slow_stores(
-    leader: ServerName, follower: ServerName, runs: Iterable[SlowRun], round_trip: float
+    leader: ServerName, follower: ServerName, runs: Iterable[SlowRun], facts: ClusterFacts, evidence: Evidence
 ) -> Iterator[SlowStores]:
-    """Yield the runs that the network does not explain."""
+    """Yield the runs that the round-trip time does not explain."""
+    round_trip = _round_trip(leader, follower, facts, evidence)
+    routes = (*evidence.routes(follower, leader), *evidence.routes(leader, follower))
     for run in runs:
+        lost = sum(run.first_ns <= loss.place.time_ns <= run.last_ns for route in routes for loss in route.losses)
         mean = run.total_ns / run.writes / 1e9 - round_trip
         if mean >= SLOW_NS / 1e9:
             yield SlowStores(
@@ -211,6 +214,7 @@ def _slow_stores(
                 writes=run.writes,
                 mean_seconds=mean,
                 is_repeated=run.is_repeated,
+                is_lossy=2 * lost > run.writes,  # a retransmission timeout also delays the writes behind it
             )
 
 
