@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from itertools import groupby
+from math import inf
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.leadership.storms import STORM_ROUNDS, failed_rounds
 from raft_dissect.cluster.state.campaigns import is_known_spare
-from raft_dissect.cluster.state.health import answers_heartbeats, keeps_pausing, times_out_early
+from raft_dissect.cluster.state.health import answers_heartbeats, keeps_pausing, round_seconds, times_out_early
 from raft_dissect.diagnosis.findings import Advice, Description, Finding, last_unless_recurring
 from raft_dissect.diagnosis.leaderless import ADVICE
 from raft_dissect.diagnosis.visibility import shows_leaders
@@ -162,9 +163,12 @@ def _about_refused(facts: ClusterFacts, candidate: ServerName) -> tuple[Severity
     name, leader = server(candidate), facts.leaders[-1].leader if facts.leaders else None
     if is_known_spare(candidate, facts):
         return "note", f"check that {name} is still a spare, which gets no heartbeats"
-    if leader and leader != candidate and keeps_pausing(facts, leader):
+    # A candidate that times out even between the usual heartbeats has another setting.
+    is_early = leader is not None and times_out_early(facts, candidate, leader)
+    timeout_seconds = inf if is_early else round_seconds(facts, candidate)
+    if leader and leader != candidate and keeps_pausing(facts, leader, timeout_seconds):
         return "note", f"check the disk and the load of {server(leader)}, whose heartbeats keep pausing"
-    if leader and (answers_heartbeats(facts, candidate, leader) or times_out_early(facts, candidate, leader)):
+    if is_early or (leader and answers_heartbeats(facts, candidate, leader)):
         return (
             "warning",
             "compare its network latency setting with the leader's, because it times out between heartbeats",

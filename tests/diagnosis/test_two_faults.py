@@ -371,6 +371,14 @@ def test_a_voter_that_is_down_does_not_hide_the_pauses_of_the_leader():
     assert "its heartbeats paused for up to 2" in run("health", path("down-and-leader-pausing")).out
 
 
+def test_a_leader_that_pauses_regularly_is_not_taken_for_one_with_slow_timers():
+    """The leader is stopped for 2 s at a time, and the election timeout is 0.45 s. 10.77.0.1 rejects all packets."""
+    capture = path("leader-keeps-pausing.short-timers")
+    assert "10.77.0.4 is unresponsive" not in run("health", capture).out
+    (refused,) = (finding for finding in analyze(capture).findings if finding.kind == "vain_candidate")
+    assert "server 10.77.0.2, whose heartbeats keep pausing" in refused.advice
+
+
 @pytest.mark.parametrize("name", ["leader-keeps-pausing", "leader-keeps-pausing.follower"])
 def test_a_follower_that_requests_votes_whenever_its_leader_stalls_is_not_blamed(name):
     """Each write blocks the leader for 900 ms, twice the election timeout. 10.77.1.1 drops its outbound packets."""

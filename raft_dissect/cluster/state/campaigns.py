@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.causes import Episode, attempts
-from raft_dissect.cluster.state.health import keeps_pausing, times_out_early
+from raft_dissect.cluster.state.health import keeps_pausing, round_seconds
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Place
 
@@ -69,16 +69,14 @@ def _unled(
     name: ServerName, leader: Leadership, rounds: Sequence[Place], facts: ClusterFacts, evidence: Evidence
 ) -> Iterator[Episode]:
     episode = _of_series(name, leader, rounds, facts, evidence)
-    if episode is None or keeps_pausing(facts, leader.leader):
+    if episode is None or keeps_pausing(facts, leader.leader, round_seconds(facts, name)):
         return
     first, heartbeats = rounds[0], evidence.raft_from(leader.leader, name)
     # Only a capture at the leader shows this server's responses. Elsewhere, one lost heartbeat or a restart explains a
     # few rounds, and a member that was removed asks for votes in the same way.
     is_at_leader = facts.vantage == leader.leader or heartbeats.last_until(evidence.end.time_ns) is not None
     if not is_at_leader and (
-        len(rounds) < thresholds.MIN_REFUSALS
-        or not _has_taken_part(name, first, facts, evidence)
-        or times_out_early(facts, name, leader.leader)
+        len(rounds) < thresholds.MIN_REFUSALS or not _has_taken_part(name, first, facts, evidence)
     ):
         return
     if _installs_snapshots(name, first, facts):

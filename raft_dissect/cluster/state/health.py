@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from itertools import pairwise
+from math import inf
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, quorum
@@ -165,17 +166,26 @@ def times_out_early(facts: ClusterFacts, name: ServerName, leader: ServerName) -
     beats = [
         pair.heartbeat_seconds.p50 for pair in facts.replication if pair.leader == leader and pair.heartbeat_seconds
     ]
+    return bool(beats) and round_seconds(facts, name) < min(beats)
+
+
+def round_seconds(facts: ClusterFacts, name: ServerName) -> float:
+    """Return the median time between a server's vote requests, which bounds its election timeout; or infinity."""
     rounds = [election.place.time_ns for election in facts.elections if election.candidate == name]
     pauses = [later - earlier for earlier, later in pairwise(rounds)]
-    return bool(beats) and len(pauses) >= MIN_REFUSALS and median(pauses) < min(beats) * 1e9
+    return median(pauses) / 1e9 if len(pauses) >= MIN_REFUSALS else inf
 
 
-def keeps_pausing(facts: ClusterFacts, leader: ServerName) -> bool:
-    """Whether a leader often leaves its followers without a request for an election timeout. Any may then campaign."""
+def keeps_pausing(facts: ClusterFacts, leader: ServerName, timeout_seconds: float = inf) -> bool:
+    """Whether a leader often leaves its followers without a request for an election timeout. Any may then campaign.
+
+    Regular pauses look like slow timers, so a caller may know a shorter timeout than the estimate.
+    """
     failing = {lost.receiver for lost in facts.unreached}  # the requests to these pause for another reason
     pairs = (pair for pair in facts.replication if pair.leader == leader and pair.follower not in failing)
     spreads = [pair.heartbeat_seconds for pair in pairs if pair.heartbeat_seconds]
-    return bool(spreads) and min(spread.p95 for spread in spreads) > facts.election_timeout_seconds
+    timeout_seconds = min(timeout_seconds, facts.election_timeout_seconds)
+    return bool(spreads) and min(spread.p95 for spread in spreads) > timeout_seconds
 
 
 def _is_campaigning(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
