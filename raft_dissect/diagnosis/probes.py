@@ -19,6 +19,7 @@ from raft_dissect.cluster.state.hosts import (
 )
 from raft_dissect.cluster.state.out_of_reach import campaigning_voters, quorum_beyond_probes
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, possible_successors
+from raft_dissect.cluster.thresholds import BACKOFF_NS
 from raft_dissect.diagnosis.black_holes import black_holes
 from raft_dissect.diagnosis.blocked import exclusions, for_overflow
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
@@ -316,9 +317,10 @@ def _silent_standbys(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     Probes send large packets in one direction only, so the path may still lose those with entries.
     """
     leader, end_ns = health(facts).leader, (facts.end or view.place).time_ns
-    behind = {backlog.follower for backlog in facts.backlogs}
+    delayed = {backlog.follower for backlog in facts.backlogs}
+    delayed |= {end for fault in facts.link_faults if fault.kind == "loss" and not fault.ended for end in fault[:2]}
     for name, member in facts.listed:
-        if member.role != "standby" or not view.responds(name) or is_sending(facts, name) or name in behind:
+        if member.role != "standby" or not view.responds(name) or is_sending(facts, name) or name in delayed:
             continue
         subject, check = f"{server(name)}, a stand-by,", "check the MTU and the firewalls on the path to it"
         if leader and leader.leader == view.server and _are_responses_due(facts, leader, end_ns):
@@ -349,7 +351,9 @@ def _are_heartbeats_due(facts: ClusterFacts, view: HostView, end_ns: int) -> boo
     is_explained = view.transfer_from is not None or is_unreachable(facts, view) or any(certificate_faults(facts, view))
     is_stalled = view.facts.process is not None and view.facts.process.stalled_on  # it may not be reading them
     is_led = has_responding_quorum(facts, view) and not may_be_electing(facts, view)
-    is_hidden = facts.may_have_dropped_heartbeats
+    ends = (fault.ended for fault in facts.link_faults if fault.ended and view.server in fault[:2])
+    is_in_backoff = any(end_ns - ended.time_ns < BACKOFF_NS for ended in ends)
+    is_hidden = facts.may_have_dropped_heartbeats or is_in_backoff
     return end_ns - view.first.time_ns >= _HEARTBEATS_NS and is_led and not (is_explained or is_stalled or is_hidden)
 
 

@@ -123,3 +123,10 @@ def test_loss_is_not_taken_for_a_slow_disk_before_its_rate_can_be_measured(tmp_p
     assert "Packet loss between" in run("report", path).out
     assert "slow to persist" not in run("report", path).out
     assert "disk" not in run("health", path).out
+
+
+def test_a_stand_by_is_not_faulty_while_the_leader_backs_off_after_a_partition():
+    """Leader 10.77.0.5 was cut off for 21 s, until 5 s before the end. Stand-by 10.77.0.4 has no fault."""
+    report = output("report", "standby-after-partition")
+    assert "to server 10.77.0.5 got no response" in report
+    assert "receives no Raft messages" not in report

@@ -335,6 +335,13 @@ def test_a_standby_stops_watching_once_it_has_found_the_loss_on_its_link():
     assert not conditions(report)[0].has_doubts
 
 
+def test_a_standby_whose_responses_are_being_lost_is_not_blamed():
+    """At the leader, whose firewall drops packets at random. Stand-by node4 has no fault."""
+    line = run("health", path("lossy-leader.silent-standby")).out
+    assert "server node5.lab.test has packet loss" in line
+    assert "does not respond to the leader" not in line
+
+
 def test_responses_that_a_host_without_a_carrier_left_unacknowledged_do_not_implicate_its_firewall():
     """At LXD's node3, whose link is down for 4 s of every 6 s. The writes of node1 fail."""
     line = run("health", path("own-link-flaps.probed")).out
