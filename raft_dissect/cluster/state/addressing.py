@@ -285,7 +285,7 @@ class _Address:
         evidence = self._evidence
         confirmed_ns = self._confirmed_ns(evidence.end.time_ns) if self._lost else 0
         lost = [failure for failure in self._lost if failure.place.time_ns + thresholds.IN_FLIGHT_NS > confirmed_ns]
-        if not lost:
+        if not lost or self._is_only_a_source(lost[0].place):
             return None
         first, inbound = lost[0].place, [failure for failure in lost if failure.receiver == self._name]
         back = None if any(not failure.elsewhere for failure in inbound) else self._working_from(first.time_ns)
@@ -301,6 +301,18 @@ class _Address:
         if new is None or not inbound or back is not None:
             return period
         return self._with_proof(period._replace(macs=tuple(mac) if new in siblings else ()), new, unresolved or inbound)
+
+    def _is_only_a_source(self, since: Place) -> bool:
+        """Whether the server is still reached at another address, and only sent from this one.
+
+        A temporary IPv6 address or a virtual address can go away without moving the server.
+        """
+        evidence = self._evidence
+        listening = {split(address)[0] for address in evidence.directory.addresses(self._name)}
+        if evidence.opened_to(self._host, "held").first_from(0):
+            return False
+        sent = (evidence.opened_to(host, "sent") for host in listening - {self._host})
+        return any(requests.first_from(since.time_ns + thresholds.TOGETHER_NS) for requests in sent)
 
     def _with_proof(self, period: Rebinding, new: str, failures: Sequence[Unreached]) -> Rebinding:
         """A host's new address proves a move if the old one is vacant, or was the source of its connections before."""
