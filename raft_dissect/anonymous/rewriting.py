@@ -15,7 +15,7 @@ from raft_dissect.streams.segments import Fragment, Segment, decode_segment, hos
 from raft_dissect.util.addresses import MAC_BYTES
 from raft_dissect.values import CaptureProblem, Endpoint, Member, Packet, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
-from raft_dissect.values.host import HostFacts, Probe, Redirection, ServerProcess
+from raft_dissect.values.host import HostFacts, LostSource, Probe, Redirection, ServerProcess
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -167,6 +167,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         restarts_ns=facts.process.restarts_ns,
         histories=tuple(peer._replace(address=pseudonym(peer.address)) for peer in facts.process.histories),
         idle_spares=tuple(map(pseudonym, facts.process.idle_spares)),
+        lost_sources=tuple(LostSource(*map(pseudonym, lost)) for lost in facts.process.lost_sources),
         gaps=tuple(gap._replace(address=pseudonym(gap.address)) for gap in facts.process.gaps),
         stalled_handshakes=tuple(
             stalled._replace(address=pseudonym(stalled.address)) for stalled in facts.process.stalled_handshakes

@@ -69,6 +69,7 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
         yield _finding("misconfigured", name, Description(summary), advice)
     elif lacks_address(facts, view):
         yield _address_missing(facts, view, name, own)
+    yield from _lost_sources(facts, view, name)
     yield from redirected(facts, view, name)
     yield from _network(facts, view, name)
     if (owner := next((other for other, member in facts.listed if member.address == host.id_of), None)) is not None:
@@ -123,6 +124,23 @@ def _address_missing(facts: ClusterFacts, view: HostView, name: ServerName, own:
             advice = Advice(advice.action, "Do not start a copy: two servers with one id can lose data.")
             return Finding.of("warning", "address_missing", Description(summary), advice, (name,), ())
     return _finding("address_missing", name, Description(summary, "" if own.resolved else detail), advice)
+
+
+def _lost_sources(facts: ClusterFacts, view: HostView, name: ServerName) -> Iterator[Finding]:
+    """Yield the connections that are stuck on a removed address, such as a virtual or a temporary IPv6 address."""
+    lost = () if view.facts.process is None else view.facts.process.lost_sources
+    if peers := [peer for peer, member in facts.listed if any(member.address == found.address for found in lost)]:
+        sources = sorted({found.source for found in lost})
+        bits = 128 if ":" in sources[0] else 32  # without a prefix length, `ss` takes the last group for a port
+        text = Description(
+            f"has connections to {servers(peers)} from {listed(sources)}, which its host no longer has",
+            "they deliver nothing until TCP gives up",
+        )
+        advice = Advice(
+            f"close them with `sudo ss -K src {sources[0]}/{bits}`, and give its route a permanent `src`",
+            "A virtual or temporary address must not be the source address.",
+        )
+        yield _finding("source_lost", name, text, advice)
 
 
 def _has_other_address(view: HostView) -> bool:

@@ -143,6 +143,11 @@ KINDS: dict[str, Kind] = {
     "socket_deleted": _direct("the local server's API socket was deleted", "logs"),
     "no_listener": _direct("the local server accepts no connections", "logs", effects=_UNREACHABLE_EFFECTS),
     "address_missing": _direct("the host lacks its server's address", "addresses", effects=_UNREACHABLE_EFFECTS),
+    "source_lost": _direct(
+        "the source address of a connection was removed",
+        "addresses",
+        effects=(*_UNREACHABLE_EFFECTS, "outbound_rejected"),
+    ),
     "no_route": _direct("the host has no route or no carrier", "network", effects=_UNREACHABLE_EFFECTS),
     "name_unresolved": _direct("a member's DNS name does not resolve", "addresses")._replace(grouped_by=("action",)),
     "storage_unwritable": _direct("the data directory is full, read-only or immutable", "full-disk"),

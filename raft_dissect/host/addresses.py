@@ -7,13 +7,19 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.capture.interfaces.netlink import RouteSocket
 from raft_dissect.capture.processes.finding import KNOWN, WILDCARDS, tcp_sockets
-from raft_dissect.host.connections import gap_wait_ms, handshake_wait_ms, peer_history, silence_ms
+from raft_dissect.host.connections import (
+    gap_wait_ms,
+    handshake_wait_ms,
+    has_unacknowledged_data,
+    peer_history,
+    silence_ms,
+)
 from raft_dissect.host.probes import ip_addresses
 from raft_dissect.host.routes import with_routes
 from raft_dissect.host.stored_members import entry_of
-from raft_dissect.util.addresses import canonical, is_loopback, port_number, split
+from raft_dissect.util.addresses import canonical, is_link_local, is_loopback, port_number, split
 from raft_dissect.values import Endpoint, Member
-from raft_dissect.values.host import RECENT_SECONDS, STALLED_MS, HostFacts, ReceiveGap, StalledHandshake
+from raft_dissect.values.host import RECENT_SECONDS, STALLED_MS, HostFacts, LostSource, ReceiveGap, StalledHandshake
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -50,6 +56,8 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
         ports = {port for _, port in listeners}
         connections = [ends for ends in server.sockets if not ends.is_listening]
         remote = {ends.remote[0] for ends in connections if not is_local(ends.remote[0])}
+        # In a VRF, the lookup finds none of the host's addresses.
+        lost_sources = _lost_sources(facts.members, connections, is_local) if facts.has_address else ()
     shares_host = any(member != own and {*ip_addresses(member)} & {*hosts} for member in facts.members)
     # An unknown program may be behind a proxy, and a translated address may have another port.
     may_be_translated = bool(ports) and (server.name not in KNOWN or facts.has_address is False)
@@ -64,6 +72,7 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
         stalled_handshakes=tuple(_stalled_handshakes(facts.members, connections)),
         idle_spares=tuple(_idle_spares(facts.members, connections)),
         gaps=tuple(_gaps(facts.members, with_others)),
+        lost_sources=lost_sources,
         callers=tuple(callers) if len(callers) <= _MAX_CALLERS else (),
         is_contacted=shares_host
         or any(ends.local[1] in ports and ends.remote[0] != ends.local[0] for ends in connections),
@@ -93,10 +102,23 @@ def _gaps(members: Sequence[Member], connections: Sequence[Ends]) -> Iterator[Re
 
 def _stalled_handshakes(members: Sequence[Member], connections: Sequence[Ends]) -> Iterator[StalledHandshake]:
     for member in members:
-        listeners = {(canonical(host), port_number(member.address)) for host in ip_addresses(member)}
-        dialled = [ends for ends in connections if ends.remote in listeners]
-        if (wait_ms := handshake_wait_ms(dialled)) >= STALLED_MS:
+        if (wait_ms := handshake_wait_ms(_dialled(member, connections))) >= STALLED_MS:
             yield StalledHandshake(member.address, wait_ms)
+
+
+def _lost_sources(
+    members: Sequence[Member], connections: Sequence[Ends], is_local: Callable[[str], bool]
+) -> tuple[LostSource, ...]:
+    """Return the connections that are stuck on a removed address. An idle one delays nothing, and times out."""
+    dialled = [(member, ends) for member in members for ends in _dialled(member, connections)]
+    removed = {host for host in {ends.local[0] for _, ends in dialled} if not (is_link_local(host) or is_local(host))}
+    stuck = ((member, ends) for member, ends in dialled if ends.local[0] in removed and has_unacknowledged_data(ends))
+    return tuple(dict.fromkeys(LostSource(member.address, ends.local[0]) for member, ends in stuck))
+
+
+def _dialled(member: Member, connections: Sequence[Ends]) -> list[Ends]:
+    listeners = {(canonical(host), port_number(member.address)) for host in ip_addresses(member)}
+    return [ends for ends in connections if ends.remote in listeners]
 
 
 def _own(facts: HostFacts, server: LocalServer | None, is_local: Callable[[str], bool]) -> Member | None:

@@ -47,8 +47,11 @@ _EXCHANGE = struct.Struct("=44xI4xI64xQ24xII")
 _HELLO_BYTES = range(200, 4096)
 """The size of a ClientHello. Without TLS, the first write is shorter, and a Raft connection never receives data."""
 _MIN_SEGMENT_BYTES = 1200
+_STATE = slice(1, 2)
 _UNREAD = slice(56, 60)
 """`idiag_rqueue` in `struct inet_diag_msg`: the bytes that have arrived in order, and that the process has not read."""
+_UNACKNOWLEDGED = slice(60, 64)
+"""`idiag_wqueue`: the bytes that the process has written, and that the peer has not acknowledged."""
 _QUEUED = slice(0, 4)
 """`SK_MEMINFO_RMEM_ALLOC`: the memory of all received segments, including those behind a gap."""
 _RECEIVING = struct.Struct("=B51xII")
@@ -172,6 +175,14 @@ def _exchange(kernel: NetlinkSocket, ends: Ends) -> _Exchange | None:
         data = _query(kernel, ends)
         return _Exchange(*_EXCHANGE.unpack_from(data)) if data[:1] == bytes([_ESTABLISHED]) else None
     return None
+
+
+def has_unacknowledged_data(ends: Ends) -> bool:
+    """Whether a connection holds data for its peer; False if it is unknown. Call this in its network namespace."""
+    with suppress(OSError, ValueError), closing(NetlinkSocket(_SOCK_DIAG)) as kernel:
+        message = _describe(kernel, ends)
+        return message[_STATE] == bytes([_ESTABLISHED]) and any(message[_UNACKNOWLEDGED])
+    return False
 
 
 def unsent(connections: Sequence[Ends]) -> list[Ends]:

@@ -172,6 +172,14 @@ class StalledHandshake(NamedTuple):
     """The time since the ClientHello, in which no connection to that address has received data."""
 
 
+class LostSource(NamedTuple):
+    """A connection to a member with data that can never be acknowledged, because its source address is gone."""
+
+    address: str
+    source: str
+    """The IP address that the host had when the connection was opened."""
+
+
 class ReceiveGap(NamedTuple):
     """A segment from a member's host that has not arrived, although later ones have, and ACKs still do."""
 
@@ -280,6 +288,7 @@ class ServerProcess(NamedTuple):
     """The oldest one for each member, if it has waited for a second."""
     restarts_ns: tuple[int, ...] = ()
     """When it and its recent predecessors started, as far as its log shows; without the member's very first start."""
+    lost_sources: tuple[LostSource, ...] = ()
 
     @property
     def is_out_of_files(self) -> bool:

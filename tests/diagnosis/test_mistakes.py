@@ -121,6 +121,10 @@ from tests.support.paths import TEST_DATA
         ("slow-statement.sole-voter", "statement waited", "healthy"),
         # Member 3 has leaked as many connections to the healthy leader as its host has ephemeral ports.
         ("no-ports", "server 10.77.0.3 has no free ephemeral port", "cannot be reached"),
+        # The responses of member 2 came from a virtual address, which has left its host. The leader gets none.
+        ("source-removed", "to server 10.77.0.3 from 10.77.0.91, which its host no longer has", "no fault"),
+        # The temporary IPv6 addresses of member 2 keep expiring. It listens at fd77::2 all along.
+        ("temporary-address", "server fd77::2 follows the leader", "is now at"),
         # The leader's unix.socket is deleted, so every local request fails.
         ("socket-deleted", "UNIX socket whose file was deleted", "healthy"),
     ],
@@ -142,6 +146,7 @@ def test_health_points_at_the_mistake(name, expected, wrong):
         ("recent-election", "entered term"),
         ("failed-migration", "SQL errors"),
         ("no-ports", "ephemeral port"),
+        ("source-removed", "its host no longer has"),
         ("socket-deleted", "file was deleted"),
     ],
 )

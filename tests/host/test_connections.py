@@ -72,6 +72,26 @@ for size in sys.argv[1:]:
 time.sleep(0.3)
 print(gap_wait_ms([Ends(client.getpeername(), client.getsockname())]))
 """
+_REMOVE_SOURCE = """
+import socket, subprocess, sys
+from raft_dissect.capture.detection.servers import LocalServer
+from raft_dissect.capture.processes.finding import Ends
+from raft_dissect.host.addresses import with_addresses
+from raft_dissect.values import Member
+from raft_dissect.values.host import HostFacts, ServerProcess
+
+own, peer = Member("127.0.0.1:9000", "voter"), Member("127.0.0.1:9001", "voter")
+subprocess.run("ip address add 192.0.2.9/32 dev lo".split(), check=True)
+listener = socket.create_server(("127.0.0.1", 9001))
+client = socket.create_connection(listener.getsockname(), source_address=("192.0.2.9", 0))
+if "removed" in sys.argv:
+    subprocess.run("ip address del 192.0.2.9/32 dev lo".split(), check=True)
+if "used" in sys.argv:
+    client.send(b"x")
+server = LocalServer(0, "app", (Ends(client.getsockname(), client.getpeername()),), None, None)
+facts = with_addresses(HostFacts((own, peer), own=own, process=ServerProcess(0)), server)
+print(*(lost.source for lost in facts.process.lost_sources))
+"""
 
 
 @pytest.mark.parametrize(("family", "host"), [(socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::ffff:127.0.0.1")])
@@ -210,3 +230,12 @@ def test_only_data_behind_a_lost_segment_shows_a_gap_and_unread_data_does_not(si
         network.add(1)
         command = [*network.command(1), sys.executable, "-c", _GAP, *sizes]
         assert bool(int(subprocess.check_output(command, env=environment(), timeout=60))) == is_gap
+
+
+@needs_clusters()
+@pytest.mark.parametrize(("steps", "lost"), [(["removed", "used"], "192.0.2.9"), (["removed"], ""), (["used"], "")])
+def test_a_connection_is_stuck_if_it_has_data_and_its_source_address_is_gone(steps, lost):
+    with Network() as network:
+        network.add(1)
+        command = [*network.command(1), sys.executable, "-c", _REMOVE_SOURCE, *steps]
+        assert subprocess.check_output(command, env=environment(), text=True, timeout=60).strip() == lost

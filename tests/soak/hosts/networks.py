@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from tests.drills import clock
-from tests.soak.hosts.lab import DEGRADED, NO_LEADER, Truth, any_of
+from tests.soak.hosts.lab import DEGRADED, HEALTHY, NO_LEADER, Truth, any_of
 from tests.support.rig.network import BRIDGE, EDGE
 
 if TYPE_CHECKING:
@@ -158,6 +158,19 @@ def stale_port_mapping(lab: Lab) -> None:
     _shell(lab, victim, "ip link add docker0 up type bridge; ip address add 172.17.0.1/16 dev docker0")
     _shell(lab, victim, "sysctl -w net.ipv4.ip_forward=1; ss -K state established")
     lab.expect_later(Truth([DEGRADED], [victim], _REDIRECTED), [victim, lab.members[0]])
+
+
+def source_removed(lab: Lab) -> None:
+    """A follower connects from a virtual address, which then leaves its host. The advice restores it."""
+    leader, _, victim = lab.members
+    source = lab.network.ip(91)
+    route = f"ip route add {lab.network.ip(leader)} dev {EDGE} src {source}"
+    _shell(lab, victim, f"ip address add {source}/32 dev {EDGE}; {route}; ss -K state established")
+    clock.sleep(15)
+    _shell(lab, victim, f"ip address del {source}/32 dev {EDGE}")
+    lab.expect_later(Truth([DEGRADED], [victim], "which its host no longer has"), [victim])
+    _shell(lab, victim, f"ss -K src {source}/32")
+    lab.expect_later(Truth([HEALTHY], elsewhere="^healthy", excused=[victim]), [leader])
 
 
 def saturated_uplink(lab: Lab) -> None:

@@ -360,6 +360,7 @@ SCENARIOS = {
     "dials-itself": Scenario(networks.dials_itself),
     "redirected-peer": Scenario(networks.redirected_peer),
     "stale-port-mapping": Scenario(networks.stale_port_mapping),
+    "source-removed": Scenario(networks.source_removed),
     "saturated-uplink": Scenario(networks.saturated_uplink, loaded=True),
     "path-mtu-discovery": Scenario(_after(networks.route_through_tunnel, no_fault)),
     "empty-member-list": Scenario(empty_member_list, products=_GO),
