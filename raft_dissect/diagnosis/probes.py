@@ -19,7 +19,7 @@ from raft_dissect.cluster.state.hosts import (
 )
 from raft_dissect.cluster.state.out_of_reach import campaigning_voters, quorum_beyond_probes
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS, possible_successors
-from raft_dissect.cluster.thresholds import BACKOFF_NS
+from raft_dissect.cluster.thresholds import BACKOFF_NS, MIN_LOSSES
 from raft_dissect.diagnosis.black_holes import black_holes
 from raft_dissect.diagnosis.blocked import exclusions, for_overflow
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
@@ -319,6 +319,8 @@ def _silent_standbys(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     leader, end_ns = health(facts).leader, (facts.end or view.place).time_ns
     delayed = {backlog.follower for backlog in facts.backlogs}
     delayed |= {end for fault in facts.link_faults if fault.kind == "loss" and not fault.ended for end in fault[:2]}
+    inbound = (path for path in facts.paths if path.receiver == view.server)
+    delayed |= {path.sender for path in inbound if path.retransmissions >= MIN_LOSSES}  # it does respond
     for name, member in facts.listed:
         if member.role != "standby" or not view.responds(name) or is_sending(facts, name) or name in delayed:
             continue

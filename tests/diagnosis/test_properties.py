@@ -149,6 +149,9 @@ _EXCEPTIONS = {
         "the sockets of a removed IPv6 address send keep-alives, like those of a hung process": (
             "services/full-backlog.pcapng",
         ),
+        "without an IP identification, a retransmission within 1 ms looks like a capture duplicate": (
+            "services/lossy-leader.silent-standby.pcapng",
+        ),
     },
     "any": {
         "only destination MAC addresses show that packets go to the wrong host": (

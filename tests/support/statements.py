@@ -38,6 +38,7 @@ _REFINED_BY = {
     "no_quorum": {"no_leader"},
     "lagging_follower": _CATCHING_UP,
     "slow_catch_up": _CATCHING_UP,
+    "outbound_rejected": {"source_lost"},
     "long_wait": {"blocking_statement", "locked_database", "stale_clients"},
 }
 """For each kind of finding, the kinds that state the same and more."""
