@@ -173,3 +173,9 @@ def test_the_replacement_of_a_briefly_isolated_leader_is_no_fault_of_the_observe
     found = run("health", str(TEST_DATA / f"services/{name}.pcapng.xz")).out
     assert outage in found
     assert "listening address" not in found
+
+
+def test_the_search_for_the_leader_at_each_start_does_not_hide_a_restart_loop():
+    """10.77.0.3 is killed every 6 s. After one start, a brief connection precedes its session by 250 ms."""
+    line = run("health", str(TEST_DATA / "reported/restart-loop-at-follower.pcap.xz")).out
+    assert "server 10.77.0.3 is in a restart loop" in line

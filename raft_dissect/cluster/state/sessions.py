@@ -96,10 +96,17 @@ def _remainder(episode: Episode, last: Episode, evidence: Evidence) -> Iterator[
 
 
 def _gaps(name: ServerName, first_ns: int, last_ns: int, evidence: Evidence) -> Iterator[tuple[Place, Place | None]]:
-    """Yield the start and the end of each period in which a server's host had no connection with the cluster."""
+    """Yield the start and the end of each period in which a server's host had no connection with the cluster.
+
+    A starting application looks for the leader on brief connections, so the pauses between those are no exits.
+    """
     held = reduce(or_, (evidence.opened_from(host, "held") for host in evidence.hosts(name)), evidence.process(name))
+    started: Place | None = None
     for since, until in held.gaps(first_ns, last_ns):
-        if since and (not until or until.time_ns - since.time_ns > thresholds.IN_FLIGHT_NS):
+        is_starting = since and started and since.time_ns - started.time_ns < thresholds.TOGETHER_NS
+        least_ns = thresholds.TOGETHER_NS if is_starting else thresholds.IN_FLIGHT_NS
+        if since and (not until or until.time_ns - since.time_ns > least_ns):
+            started = until
             yield since, until
 
 
