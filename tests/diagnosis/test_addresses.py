@@ -278,3 +278,9 @@ def test_peers_that_refuse_connections_but_keep_opening_their_own_may_be_running
     """From `health --write` at the leader. The followers have swapped addresses, and listen on the old ones."""
     line = run("health", str(TEST_DATA / "services" / "addresses-swapped.leader.pcapng.xz")).out
     assert "the hosts of servers 10.77.0.1 and 10.77.0.2 keep connecting to server 10.77.0.3" in line
+
+
+def test_sockets_that_outlive_the_resets_of_an_announced_mac_address_prove_a_conflict():
+    """A second host answers for LXD's 10.77.0.2, which keeps retransmitting and opens no new connection."""
+    line = run("health", str(TEST_DATA / "reported/duplicate-address-without-handshake.pcap.xz")).out
+    assert "several hosts claim the address of server 10.77.0.2" in line

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.inspected import Inspected
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.hardware import Claim
+    from raft_dissect.observed.life_signs import LifeSigns
     from raft_dissect.values import Place
 
 _MIN_CHANGES = 2
@@ -183,9 +184,14 @@ class _Address:
     def _was_working(self, change: Place) -> bool:
         """Whether the server was sending Raft messages, or kept sockets that the resets no longer reach."""
         evidence, change_ns = self._evidence, change.time_ns
-        kept = evidence.opened_from(self._host, "client_persists") | evidence.opened_to(self._host, "server_persists")
+        kept = self._kept_sockets().within(change_ns, change_ns + thresholds.RETRY_NS)
         sent = evidence.raft_from(self._name).within(change_ns - evidence.timing.following_ns, change_ns)
-        return bool(sent or kept.within(change_ns, change_ns + thresholds.RETRY_NS)) and not self._has_exited(change_ns)
+        return bool(sent or kept) and not self._has_exited(change_ns)
+
+    def _kept_sockets(self) -> LifeSigns:
+        """Return the times at which the host used a connection that had been reset."""
+        evidence = self._evidence
+        return evidence.opened_from(self._host, "client_persists") | evidence.opened_to(self._host, "server_persists")
 
     def _has_exited(self, time_ns: int) -> bool:
         """Whether a Raft connection was closed after the server's last message. A restarted container has a new MAC."""
@@ -220,6 +226,8 @@ class _Address:
         timeouts = [lost for lost in own if is_announced and lost.sender == name and lost.kind == "unanswered"]
         early = sum(lost.times for lost in timeouts if lost.place.time_ns + thresholds.BLOCKED_NS <= period[1])
         is_proven = (resets > 0 and (back is None or is_announced)) or max(resets, early) >= thresholds.MIN_REFUSALS
+        # Without a new handshake, the old connections show it: the other host's resets leave their sockets open.
+        is_proven |= is_announced and len(self._kept_sockets().starts(*period)) >= thresholds.MIN_REFUSALS
         was_heard = evidence.raft_from(name).within(first_ns, own[0].place.time_ns) is not None
         is_brief = back is not None and back.time_ns - first_ns < thresholds.BLOCKED_NS
         # A refusal from the other MAC address says nothing about the server, however soon that is reached again.
