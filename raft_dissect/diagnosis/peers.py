@@ -257,6 +257,8 @@ def past_silences(facts: ClusterFacts) -> Iterator[Finding]:
 def _past_silence(facts: ClusterFacts, gap: LeaderUnknown) -> Iterator[Finding]:
     before, after = facts.leader_at(gap.first), facts.leader_at(gap.last)
     ends = _ends_of_faults(facts, gap)
+    if not ends and gap.kept_responding:
+        return
     if not ends and before and after and _is_outage(facts, gap, is_replaced=before.leader != after.leader):
         yield _silent_leader(gap, before.leader, after.leader)
     elif after is not None or _lost_at(facts, _NOW) is None:

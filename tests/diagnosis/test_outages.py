@@ -218,3 +218,15 @@ def test_the_history_that_a_new_standby_receives_does_not_read_as_a_loss_of_vote
     lines = run("events", str(next(TEST_DATA.glob("drills/43139-*/*.xz")))).out
     assert "  earlier configuration at index 1 (bootstrap)" in lines
     assert "  configuration at index 88 (a server was promoted)" in lines
+
+
+def test_a_leader_that_answers_a_demoted_member_has_not_stalled():
+    """In TLS at fd77::2, which was a spare for 4.5 s. The leader refused each of its vote requests at once."""
+    assert alarms(str(TEST_DATA / "reported" / "briefly-a-spare.pcap.xz")) == []
+
+
+def test_an_outage_stays_reported_if_the_demotion_comes_before_a_slow_election_timeout():
+    """The leader loses its route to 10.77.0.1, and demotes it after 8 s. The election timeout is 10.5 s."""
+    ((kind, text),) = alarms(str(TEST_DATA / "reported" / "demoted-with-slow-timers.pcap.xz"))
+    assert kind == "server_unresponsive"
+    assert "was unresponsive for at least 8 s" in text

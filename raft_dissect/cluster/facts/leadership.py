@@ -103,6 +103,8 @@ class LeaderUnknown(NamedTuple):
     - `dropped`: the capture dropped packets.
     - `one_way`: the capture lacks one direction of each connection, or all packets from one server.
     """
+    kept_responding: bool = False
+    """Whether the same server led before and after, and kept sending other Raft messages, as it does to a spare."""
 
     @property
     def seconds(self) -> float:

@@ -42,13 +42,22 @@ def settled(facts: ClusterFacts, gaps: Sequence[Leaderless], evidence: Evidence 
         seen = (gap.first, gap.last) if evidence is None else observable(gap.first, gap.last, evidence)
         found = "dropped" if seen is None else periods.judge(gap, doubts.get(gap.first))
         if not isinstance(found, Leaderless):
-            unknown.append(LeaderUnknown(gap.first, gap.last, found))
+            unknown.append(LeaderUnknown(gap.first, gap.last, found, _kept_responding(gap, facts, evidence)))
         elif seen is not None and seen != gap[:2]:
             last = gap.last if gap.ended_by == "capture_end" else seen[1]
             leaderless.append(found._replace(first=max(found.first, seen[0]), last=last))
         else:
             leaderless.append(found)
     return facts._replace(leaderless=tuple(leaderless), leader_unknown=tuple(unknown))
+
+
+def _kept_responding(gap: Leaderless, facts: ClusterFacts, evidence: Evidence | None) -> bool:
+    """Whether a leader's messages kept arriving between its heartbeats, so that neither it nor the network stalled."""
+    before, after = facts.leader_at(gap.first), facts.leader_at(gap.last)
+    if evidence is None or before is None or after is None or before.leader != after.leader:
+        return False
+    pauses = evidence.raft_from(before.leader).gaps(gap.first.time_ns, gap.last.time_ns - 1)
+    return all(since and until and until.time_ns - since.time_ns < facts.timing.hung_ns for since, until in pauses)
 
 
 def _silent_leaders(facts: ClusterFacts, evidence: Evidence | None) -> Iterator[Leadership]:

@@ -433,7 +433,9 @@ class _Server:
         if last is None or demoted is None or name == facts.vantage or facts.unreadable_configuration:
             return
         leader = facts.acting_leader(demoted.time_ns)
-        if leader is None or demoted.time_ns - last.time_ns < self._timing.campaign_ns:
+        # Slow Raft timers do not delay the products' own checks, but a follower that still works would have responded.
+        least_ns = min(self._timing.campaign_ns, max(self._timing.hung_ns, thresholds.RETRY_NS))
+        if leader is None or demoted.time_ns - last.time_ns < least_ns:
             return
         was_led = leader.leader == facts.vantage and leader.first < last and self._was_addressed_around(last)
         gaps = (gap for gap in facts.leaderless if gap.first == last and gap.ended_by == "elected")
