@@ -91,8 +91,9 @@ class Finding(NamedTuple):
             return False
         if self.kind in _OF_CLUSTER or not self.servers:
             return True
-        if self.kind == "retransmissions" and len(self.servers) == 2:  # one link, of which neither end is the subject
-            return all(any(_is_same(end, server) for server in other.servers) for end in self.servers)
+        is_on_link = self.kind == "retransmissions" and len(self.servers) == 2  # either end may come first
+        if is_on_link and all(any(_is_same(end, server) for server in other.servers) for end in self.servers):
+            return True
         has_any_order = is_cause or bool({self.kind, other.kind} & (_BLOCKED | _READDRESSED))
         return any(_is_same(self.servers[0], server) for server in other.servers[: None if has_any_order else 1])
 
