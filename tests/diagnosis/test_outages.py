@@ -221,7 +221,7 @@ def test_the_history_that_a_new_standby_receives_does_not_read_as_a_loss_of_vote
 
 
 def test_a_leader_that_answers_a_demoted_member_has_not_stalled():
-    """In TLS at fd77::2, which was a spare for 4.5 s. The leader refused each of its vote requests at once."""
+    """In TLS at fd77::2, which was a spare for 4.5 s. The leader answered each of its vote requests at once."""
     assert alarms(str(TEST_DATA / "reported" / "briefly-a-spare.pcap.xz")) == []
 
 

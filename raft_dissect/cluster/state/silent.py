@@ -433,8 +433,7 @@ class _Server:
         if last is None or demoted is None or name == facts.vantage or facts.unreadable_configuration:
             return
         leader = facts.acting_leader(demoted.time_ns)
-        # Slow Raft timers do not delay the products' own checks, but a follower that still works would have responded.
-        least_ns = min(self._timing.campaign_ns, max(self._timing.hung_ns, thresholds.RETRY_NS))
+        least_ns = max(self._timing.hung_ns, thresholds.RETRY_NS)  # a demotion does not wait for an election timeout
         if leader is None or demoted.time_ns - last.time_ns < least_ns:
             return
         was_led = leader.leader == facts.vantage and leader.first < last and self._was_addressed_around(last)
