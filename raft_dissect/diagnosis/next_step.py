@@ -128,7 +128,8 @@ def just_back(facts: ClusterFacts, findings: Sequence[Finding], said: Collection
 def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
     """Return the findings that leave the state as it is, but may explain the operator's trouble; one of each kind.
 
-    A check of the hosts lasts only seconds, so a fault that has ended in it is likely to recur.
+    A check of the hosts lasts only seconds, so a fault that has ended in it is likely to recur. In other captures,
+    only a server that was not seen to return counts.
     """
     found: dict[str, Step] = {}
     named = {name for finding in findings if is_ongoing(finding) for name in finding.servers[:1]}
@@ -143,7 +144,8 @@ def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
             "server_unresponsive",
             "silent_follower",
         )
-        if facts.hosts and is_notable and not is_said:
+        may_be_missing = finding.may_continue and kind.subject == "absence"
+        if (facts.hosts or may_be_missing) and is_notable and not is_said:
             action = _CHECK_RESTART if finding.kind == "server_restarted" else finding.action
             found.setdefault(finding.kind, Step(finding.summary, action))
     hints = (hint for view in facts.hosts for hint in host_hints(facts, view, named | facts.still_missing))

@@ -230,3 +230,10 @@ def test_an_outage_stays_reported_if_the_demotion_comes_before_a_slow_election_t
     ((kind, text),) = alarms(str(TEST_DATA / "reported" / "demoted-with-slow-timers.pcap.xz"))
     assert kind == "server_unresponsive"
     assert "was unresponsive for at least 8 s" in text
+
+
+def test_health_mentions_a_demoted_member_that_was_not_seen_to_return():
+    """Its replacement has restored the fault tolerance, and the leader no longer sends to it."""
+    line = run("health", str(TEST_DATA / "reported" / "demoted-with-slow-timers.pcap.xz")).out
+    assert line.startswith("healthy")
+    assert "server 10.77.0.1 was unresponsive for at least 8 s" in line
