@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.cluster.thresholds import MIN_LOSSES, MIN_REFUSALS
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.words import listed, server, servers
+from raft_dissect.values.host import RULES
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -39,8 +40,6 @@ _DROPPERS: dict[DropCause, tuple[str, str]] = {
     "queue": ("the transmit queue", "check `tc -s qdisc`, and whether its link is saturated"),
 }
 """The part of a host that drops segments, and how to examine it."""
-_RULES: tuple[DropCause, ...] = ("firewall", "filter", "cgroup")
-"""A sound host drops no member's segments for these causes. TCP does fill a queue, to find the bandwidth."""
 
 
 class Dropper(NamedTuple):
@@ -63,11 +62,11 @@ def dropped_traffic(view: HostView) -> Step | None:
     """Return the doubt about rules that drop segments of the open connections with voters."""
     voters = {member.address for member in view.facts.members if member.role == "voter"}
     vital = any(drops.address in voters and _is_notable(drops) for _, drops in view.drops)
-    return next(_dropped(view, _RULES), None) if vital else None
+    return next(_dropped(view, RULES), None) if vital else None
 
 
 def _is_notable(drops: PeerDrops) -> bool:
-    return drops.cause in _RULES and not drops.is_handshake and drops.segments >= MIN_LOSSES
+    return drops.cause in RULES and not drops.is_handshake and drops.segments >= MIN_LOSSES
 
 
 def _droppers(found: Sequence[tuple[ServerName, PeerDrops]], causes: Iterable[DropCause]) -> Iterator[Dropper]:
@@ -89,7 +88,7 @@ def kernel_faults(view: HostView) -> Iterator[Step]:
             "check `ip address`, unless both servers run on this host",
         )
     yield from _grown(view, _FAULTS)
-    yield from _dropped(view, _RULES)
+    yield from _dropped(view, RULES)
     if view.facts.conntrack_percent >= _NEARLY_FULL_PERCENT:
         yield Step(
             f"the connection tracking table on {host} is {view.facts.conntrack_percent} % full",
@@ -100,7 +99,7 @@ def kernel_faults(view: HostView) -> Iterator[Step]:
 def kernel_filters(view: HostView) -> Iterator[Step]:
     """Yield the causes of loss that matter only if some peer cannot be reached."""
     yield from _grown(view, _FILTERS)
-    yield from _dropped(view, [cause for cause in _DROPPERS if cause not in _RULES])
+    yield from _dropped(view, [cause for cause in _DROPPERS if cause not in RULES])
 
 
 def _dropped(view: HostView, causes: Collection[DropCause]) -> Iterator[Step]:

@@ -62,6 +62,8 @@ DropCause = Literal["firewall", "filter", "cgroup", "queue"]
 - `cgroup`: a filter on the socket or on its cgroup, such as systemd's `IPAddressDeny`.
 - `queue`: an interface's queueing discipline.
 """
+RULES: tuple[DropCause, ...] = ("firewall", "filter", "cgroup")
+"""A sound host drops no member's segments for these causes. TCP does fill a queue, to find the bandwidth."""
 Resource = Literal["CPU", "memory", "I/O"]
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from raft_dissect import analyze
 from raft_dissect.capture.encoding import pcapng_file
 from raft_dissect.values.host import PeerDrops
 from tests.support.build.hosts import FOLLOWING, LEADING, host, inspected
@@ -29,7 +30,7 @@ def health(tmp_path):
 def test_a_filter_that_no_firewall_rule_shows_is_named_once():
     """A tc filter drops all IPv4 packets that arrive at a follower, so its own connections fail too."""
     line = run("health", str(TEST_DATA / "services/tc-filter.pcapng.xz")).out
-    assert "server 10.77.0.2 listens, but a tc filter on its host drops the packets from server 10.77.0.3" in line
+    assert "0.2 listens, but a tc filter on its host drops the packets from servers 10.77.0.1 and 10.77.0.3" in line
     assert (line.count("`tc filter`"), "firewall" in line) == (1, False)
 
 
@@ -96,3 +97,20 @@ def test_an_anonymized_capture_keeps_the_reason_but_not_the_peers_address(tmp_pa
     shared = tmp_path / "shared.pcapng"
     run("anonymize", str(TEST_DATA / "services/tc-filter.pcapng.xz"), str(shared))
     assert (b"10.77." in shared.read_bytes(), "a tc filter" in run("health", str(shared)).out) == (False, True)
+
+
+@pytest.mark.parametrize("name", ["rate-limited", "rate-limited.probed"])
+def test_a_rule_that_lets_some_packets_through_implicates_no_peer(name):
+    """The firewall of 10.77.0.2 admits three segments per second, so that a few of its connections succeed."""
+    path = str(TEST_DATA / f"services/{name}.pcapng.xz")
+    assert "server 10.77.0.2 listens, but the firewall on its host drops the packets" in run("health", path).out
+    assert not {finding.kind for finding in analyze(path).findings} & {"probe_failed", "peers_down"}
+
+
+@pytest.mark.parametrize("name", ["outbound-data-dropped", "outbound-data-dropped.probed"])
+def test_a_server_whose_firewall_lets_out_only_handshakes_and_acks_is_not_hung(name):
+    """10.77.0.2 drops its outbound segments with the PSH flag. Both peers are healthy."""
+    path = str(TEST_DATA / f"services/{name}.pcapng.xz")
+    (finding,) = (found for found in analyze(path).root_causes if found.severity != "note")
+    assert (finding.kind, "because the firewall on its host drops" in finding.summary) == ("outbound_rejected", True)
+    assert "hung" not in run("report", path).out

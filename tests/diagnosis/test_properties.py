@@ -132,6 +132,7 @@ _ALWAYS = {
         "periodic-lock",
         "candidate-out-of-files",
         "leader-out-of-files-and-gone",
+        "outbound-data-dropped.pcapng",
         "own-restart.follower",
         "own-rule-lifted.peer-gone",
         "resets-own-syns",

@@ -66,6 +66,8 @@ class Attempts(NamedTuple):
     """The peers for which the server's own host drops its packets, although it has a route and an address."""
     ignored: tuple[ServerName, ...] = ()
     """The peers whose SYN-ACKs, or whose responses to a probe, arrive at the server's host, which drops them."""
+    filtered: tuple[ServerName, ...] = ()
+    """Those of `failing` whose segments the kernel keeps dropping because of a rule, although some may pass."""
     is_resetting: bool = False
     """Whether its host was still refusing one of `failing` when it was inspected. A listener itself never does."""
     has_refused: bool = False
@@ -105,7 +107,8 @@ class Attempts(NamedTuple):
         peer = lost.receiver
         was_rejected = peer in self.rejected_locally and lost.place <= (self.rejected_until or lost.place)
         is_reset = self.is_resetting and peer in self.failing and lost.kind == "unanswered"
-        return was_rejected or is_reset or peer in (*self.unsent, *self.ignored, *self.unresolved)
+        is_filtered = peer in self.filtered and lost.kind in ("unanswered", "unacknowledged")
+        return was_rejected or is_reset or is_filtered or peer in (*self.unsent, *self.ignored, *self.unresolved)
 
 
 class MissingRoutes(NamedTuple):

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.thresholds import MIN_REFUSALS, RECENT_NS
+from raft_dissect.cluster.thresholds import BLOCKED_NS, MIN_LOSSES, MIN_REFUSALS, RECENT_NS
+from raft_dissect.values.host import RULES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -41,17 +43,55 @@ def with_dropped_handshakes(attempts: Attempts, view: HostView, evidence: Eviden
     )
 
 
+def with_filtered_peers(attempts: Attempts, view: HostView, evidence: Evidence) -> Attempts:
+    """Add the peers whose segments the host's rules keep dropping. Such a rule may spare handshakes, or a few."""
+    inbound, since_ns = _filtered(view, is_inbound=True), evidence.end.time_ns - BLOCKED_NS
+    unsent = (
+        name
+        for name in _filtered(view, is_inbound=False)
+        if not (view.responds(name) or evidence.at_port(name, "sent", view.server).first_from(since_ns))
+    )
+    return attempts._replace(
+        filtered=inbound,
+        failing=tuple(dict.fromkeys((*attempts.failing, *inbound))),
+        dropped_locally=tuple(dict.fromkeys((*attempts.dropped_locally, *unsent))),
+    )
+
+
+def hindered_peers(view: HostView) -> set[ServerName]:
+    """Return the peers to which a connection of this host has just lost a segment to a rule. It may be a probe's."""
+    current = {drops.address for drops in _current_drops(view) if drops.cause in RULES and not drops.is_at_own_port}
+    return {name for name, drops in view.drops if drops.address in current and name != view.server}
+
+
+def _filtered(view: HostView, *, is_inbound: bool) -> tuple[ServerName, ...]:
+    """Return the peers that keep losing segments to a rule. Outbound ones count only on the host's own connections."""
+
+    def counts(drops: PeerDrops) -> bool:
+        return drops.cause in RULES and drops.is_inbound == is_inbound and (is_inbound or not drops.is_at_own_port)
+
+    current = {drops.address for drops in _current_drops(view) if counts(drops)}
+    totals: Counter[ServerName] = Counter()
+    for name, drops in view.drops:
+        if name != view.server and drops.address in current and counts(drops):
+            totals[name] += drops.segments
+    return tuple(name for name, segments in totals.items() if segments >= MIN_LOSSES)
+
+
 def _blocks(peer: ServerName, drops: PeerDrops, view: HostView, evidence: Evidence) -> bool:
     """Whether drops of handshakes go on, and none succeeds. Only a cgroup's filter spares the probes."""
     if (own := view.server) is None or not drops.is_handshake or drops.segments < MIN_REFUSALS:
         return False
-    latest = _since(view.earlier[-_CURRENT_INSPECTIONS:][0], view.facts)
     listener, client = (own, peer) if drops.is_at_own_port else (peer, own)
     # A capture has inbound SYN-ACKs before they are dropped.
     success: EvidenceKind = "greeted" if drops.is_inbound and listener == peer else "accepted"
     accepted = evidence.at_port(listener, success, client).first_from(evidence.end.time_ns - RECENT_NS)
     is_probed = view.responds(listener) and listener == peer and drops.cause != "cgroup"
-    return any(found[:-1] == drops[:-1] for found in latest) and not (accepted or is_probed)
+    return any(found[:-1] == drops[:-1] for found in _current_drops(view)) and not (accepted or is_probed)
+
+
+def _current_drops(view: HostView) -> Iterator[PeerDrops]:
+    return _since(view.earlier[-_CURRENT_INSPECTIONS:][0] if view.earlier else view.facts, view.facts)
 
 
 def _since(before: HostFacts, after: HostFacts) -> Iterator[PeerDrops]:

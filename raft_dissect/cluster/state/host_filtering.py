@@ -10,7 +10,7 @@ from itertools import product
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.exclusion import without_excluded_probes
-from raft_dissect.cluster.state.host_drops import with_dropped_handshakes
+from raft_dissect.cluster.state.host_drops import hindered_peers, with_dropped_handshakes, with_filtered_peers
 from raft_dissect.cluster.state.observable import would_show
 from raft_dissect.cluster.thresholds import BLOCKED_NS, IN_FLIGHT_NS, MIN_REFUSALS, RECENT_NS
 from raft_dissect.util.addresses import canonical, is_loopback, port_number, split
@@ -50,6 +50,7 @@ def with_filtering(view: HostView, facts: ClusterFacts, evidence: Evidence, obse
     )
     attempts = _with_rejections(attempts, lifted, view, facts, evidence)
     attempts = with_dropped_handshakes(_with_ended_drops(attempts, view, facts, evidence, observations), view, evidence)
+    attempts = with_filtered_peers(attempts, view, evidence)
     conclusive = _conclusive_probes(without_excluded_probes(view, facts, evidence), attempts)
     current = (found for found in conclusive if not _is_outdated(*found, view, evidence))
     return view._replace(attempts=attempts, probes=tuple(current))
@@ -94,7 +95,9 @@ def _conclusive_probes(view: HostView, attempts: Attempts) -> tuple[tuple[Server
     own_doing |= {"refused", "rejected"} if attempts.rejected_locally and not attempts.rejected_until else set()
     # A rule that resets a peer's packets also resets its responses to a probe.
     silent = (name for name, probe in view.probes if probe.outcome == "timeout" and name in attempts.failing)
-    untested = *attempts.unsent, *attempts.unresolved, *(silent if attempts.is_resetting else ())
+    hindered = hindered_peers(view)
+    filtered = (name for name, probe in view.probes if probe.outcome in ("timeout", "stalled") and name in hindered)
+    untested = *attempts.unsent, *attempts.unresolved, *filtered, *(silent if attempts.is_resetting else ())
     if not any(view.responds(name) for name, _ in view.probes if name != view.server):
         # If a peer's data does not arrive, neither may its part of the handshake.
         untested += tuple(n for n, probe in view.probes if probe.outcome == "stalled" and n in attempts.undelivered)

@@ -134,6 +134,9 @@ class Observers:
             return None
         if any(view.server == name and view.is_loop_blocked and view.place >= episode.begun for view in self._hosts):
             return episode._replace(evidence="silence").observing("process unanswered", "observer answered")
+        if episode.evidence == "silence" and any(view.server == name and view.attempts.unsent for view in self._hosts):
+            # Its own host drops the responses, so their absence says nothing about its process.
+            return episode._replace(attempts=episode.attempts - {"raft unanswered"}).observing("observer answered")
         at_fault = self._unreachable | self._delayed if episode.evidence == "campaign" else self._unreachable
         if at_fault - {name} or (name not in self._outages and self._has_exited(episode)):
             return _with_faulty_observer(episode)

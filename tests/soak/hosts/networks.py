@@ -80,6 +80,14 @@ def stateless_firewall(lab: Lab) -> None:
     lab.expect_later(Truth([DEGRADED], [victim], "the firewall on its host drops"), [victim, lab.members[0]])
 
 
+def rate_limit(lab: Lab) -> None:
+    """A follower's firewall admits three segments per second, so that a few of its connections succeed."""
+    victim, inbound = lab.members[2], ("-i", EDGE, "-p", "tcp")
+    lab.network.firewall(victim, *inbound, "-m", "limit", "--limit", "3/s", "--limit-burst", "3", "-j", "ACCEPT")
+    lab.network.firewall(victim, *inbound, "-j", "DROP")
+    lab.expect_later(Truth([DEGRADED], [victim], "the firewall on .* drop"), [victim, lab.members[0]])
+
+
 def network_policy(lab: Lab) -> None:
     """A tc filter, such as a CNI plugin installs, drops the TCP segments that arrive at a follower."""
     victim, drops_tcp = lab.members[2], "4,48 0 0 23,21 0 1 6,6 0 0 2,6 0 0 0"

@@ -354,6 +354,7 @@ SCENARIOS = {
     "small-leader-mtu": Scenario(networks.small_leader_mtu, surroundings=Surroundings(write_bytes=6000), loaded=True),
     "filtered-loopback": Scenario(networks.filtered_loopback),
     "network-policy": Scenario(networks.network_policy),
+    "rate-limit": Scenario(networks.rate_limit, loaded=True),
     "stateless-firewall": Scenario(networks.stateless_firewall),
     "proxy-without-backend": Scenario(networks.proxy_without_backend),
     "egress-proxy": Scenario(networks.egress_proxy),
