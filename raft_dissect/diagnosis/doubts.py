@@ -17,7 +17,7 @@ from raft_dissect.diagnosis.drops import dropped_traffic
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.histories import recent_stall, unproven_paths
 from raft_dissect.diagnosis.hosts import CHECK_PAUSE
-from raft_dissect.diagnosis.kinds import KINDS
+from raft_dissect.diagnosis.kinds import KINDS, affected, is_ongoing
 from raft_dissect.diagnosis.lost_logs import possible_former_members
 from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.words import seconds_between, server, servers
@@ -28,7 +28,7 @@ from raft_dissect.util.units import counted, duration
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, ServerName, WriteDoubt
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName, SlowStores, WriteDoubt
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.diagnosis.findings import Finding
@@ -118,8 +118,29 @@ def _has_stopped_writing(
     return doubt.kind == "idle" and not (is_explained or members.lacking or members.needs_lagging)
 
 
+def unexplained_slow_stores(facts: ClusterFacts, findings: Sequence[Finding]) -> list[SlowStores]:
+    """Return the current runs of slow writes that no fault explains. A faulty leader makes every follower seem slow."""
+    faults = [finding for finding in findings if is_ongoing(finding) and KINDS[finding.kind].subject != "writes"]
+    starved = {view.server for view in facts.hosts if view.reads_late}
+    return [
+        run
+        for run in current_slow_stores(facts).values()
+        if starved.isdisjoint((run.leader, run.follower)) and not any(_may_slow_down(fault, run) for fault in faults)
+    ]
+
+
+def _may_slow_down(fault: Finding, run: SlowStores) -> bool:
+    """Whether a fault involves either end of a run. One of the leader's other links does not, unless both lose data."""
+    names = affected(fault)
+    is_other_link = KINDS[fault.kind].subject == "link" and len(names) == 2 and not run.is_lossy
+    return run.follower in names or (run.leader in names and not is_other_link)
+
+
 def may_hide_fault(facts: ClusterFacts, findings: Sequence[Finding]) -> bool:
     """Whether writes wait or fail for a reason that no finding gives. A missing minority does not delay them."""
+    runs = unexplained_slow_stores(facts, findings)
+    if any(run.mean_seconds >= _LONG_STALL_SECONDS and not run.is_repeated for run in runs):
+        return True  # the next write tells a stall from a slow disk
     doubt, leadership = facts.write_doubt, facts.current_leader
     if doubt is None or leadership is None or _is_delay_explained(facts, findings, leadership.leader):
         return False

@@ -9,7 +9,7 @@ from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.hosts import voters_of
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
-from raft_dissect.cluster.state.writes import current_slow_stores, is_queueing
+from raft_dissect.cluster.state.writes import is_queueing
 from raft_dissect.cluster.thresholds import FAILING_NS, MIN_REFUSALS, RECENT_NS, WRITING_NS
 from raft_dissect.diagnosis.client_doubts import impact_on_clients, own_statements, stalled_clients
 from raft_dissect.diagnosis.doubts import (
@@ -19,6 +19,7 @@ from raft_dissect.diagnosis.doubts import (
     misdirected,
     recent_pause,
     unexplained_delay,
+    unexplained_slow_stores,
 )
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import peer_routes, stuck_connections, unusual_paths
@@ -56,6 +57,8 @@ if TYPE_CHECKING:
     from raft_dissect.diagnosis.findings import Effect, Finding
     from raft_dissect.results.model import CaptureFacts, Report
     from raft_dissect.values import Place
+
+_CHECK_SLOW = "check its disk, load and network"
 
 
 class Condition(NamedTuple):
@@ -343,16 +346,12 @@ def _affected(findings: Iterable[Finding]) -> set[ServerName]:
 
 
 def _slow_followers(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
-    """Name the slow followers that have no other fault. A faulty leader makes every follower seem slow."""
-    faults = (finding for finding in findings if is_ongoing(finding) and KINDS[finding.kind].subject != "writes")
-    named = _affected(faults)
-    named |= {view.server for view in facts.hosts if view.server is not None and view.reads_late}
+    """Name the followers that are repeatedly slow, and have no other fault."""
     is_path_named = bool(slow_path(facts, findings))
     return [
-        Step(f"{server(name)} takes {duration(run.mean_seconds)} per write", "check its disk, load and network").text
-        for name, run in current_slow_stores(facts).items()
-        if run.is_repeated and named.isdisjoint((name, run.leader))
-        if not (is_path_named and is_queueing(facts, run.leader, name))
+        Step(f"{server(run.follower)} takes {duration(run.mean_seconds)} per write", _CHECK_SLOW).text
+        for run in unexplained_slow_stores(facts, findings)
+        if run.is_repeated and not (is_path_named and is_queueing(facts, run.leader, run.follower))
     ]
 
 

@@ -38,6 +38,13 @@ def test_a_member_that_is_down_does_not_hide_the_trouble_of_the_other_follower(n
     assert expected in line
 
 
+def test_loss_on_one_link_does_not_hide_the_slow_disk_of_the_other_follower():
+    """Member 1 drops a quarter of its inbound segments, and each system call that stores 2's log takes 0.9 s."""
+    line = run("health", path("lossy-and-slow")).out
+    assert "packet loss between servers 10.77.0.1 and 10.77.0.3" in line
+    assert ("server 10.77.0.2 takes" in line, "server 10.77.0.1 takes" in line) == (True, False)
+
+
 def test_one_stalled_segment_at_a_lossy_leader_does_not_implicate_its_sender():
     """At LXD's node1, which loses packets at random. The link of node5 flaps, and node6 is a healthy spare."""
     line = run("health", path("lossy-leader.one-stall")).out
@@ -78,6 +85,7 @@ def test_no_client_is_blamed_for_the_lock_of_a_write_that_no_quorum_can_store():
         ("down-and-unwritable", False),
         ("down-and-saturated", True),
         ("down-and-lossy", True),
+        ("lossy-and-slow.early", True),
     ],
 )
 def test_a_check_continues_until_it_knows_why_writes_fail(name, continues):
