@@ -218,6 +218,7 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         has_new_log=facts.has_new_log,
         has_empty_log=facts.has_empty_log,
         drops=tuple(found._replace(address=pseudonym(found.address)) for found in facts.drops),
+        is_duplicate=facts.is_duplicate,
     )
 
 

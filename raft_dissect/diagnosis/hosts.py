@@ -106,6 +106,13 @@ def _member_files(view: HostView, name: ServerName) -> Iterator[Finding]:
 
 def _address_missing(facts: ClusterFacts, view: HostView, name: ServerName, own: Member) -> Finding:
     """Describe a host without its server's address. Adding one that another host has would cause a conflict."""
+    if view.facts.is_duplicate:
+        text = Description(f"cannot use its address {own.address}, because duplicate address detection failed")
+        advice = Advice(
+            "find the other host that has it, or a network loop; then delete the address here, and add it again",
+            "`ip address` shows it as `dadfailed`. The kernel does not retry.",
+        )
+        return _finding("address_missing", name, text, advice)
     summary, detail = f"does not have its address {own.address}", "no interface of its host has it"
     advice = Advice("restore that address, unless it is translated", "The other members know it only by that one.")
     other = next((other for other, member in facts.listed if member.address == view.facts.address_instead), None)

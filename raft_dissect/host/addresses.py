@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from contextlib import closing
+from contextlib import closing, suppress
+from ipaddress import IPv6Address
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from raft_dissect.capture.interfaces.netlink import RouteSocket
@@ -30,6 +32,8 @@ if TYPE_CHECKING:
 
 _MAX_CALLERS = 200
 _MAX_HISTORIES = 16
+_DAD_FAILED = 0x08
+"""IFA_F_DADFAILED of linux/if_addr.h."""
 
 
 def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
@@ -46,7 +50,8 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
         facts = facts._replace(own=own, has_address=any(map(is_local, hosts)) if hosts else None)
         here = _local_members(own, facts.members, is_local)
         if facts.has_address is False:
-            facts = facts._replace(address_instead=next((member.address for member in here), None))
+            instead = next((member.address for member in here), None)
+            facts = facts._replace(address_instead=instead, is_duplicate=not _duplicates().isdisjoint(hosts))
         else:
             facts = facts._replace(shadowed=tuple(member.address for member in here if not _has_listener(member)))
         facts = with_routes(facts, routes, [*filter(is_local, hosts)])
@@ -78,6 +83,14 @@ def with_addresses(facts: HostFacts, server: LocalServer | None) -> HostFacts:
         or any(ends.local[1] in ports and ends.remote[0] != ends.local[0] for ends in connections),
     )
     return facts._replace(process=process, is_bound_to_address=any(host in hosts for host, _ in listeners))
+
+
+def _duplicates() -> set[str]:
+    """Return the IPv6 addresses that failed duplicate address detection. `ip address` still lists them."""
+    with suppress(OSError):
+        rows = [line.split() for line in Path("/proc/thread-self/net/if_inet6").read_bytes().splitlines()]
+        return {canonical(str(IPv6Address(int(row[0], 16)))) for row in rows if int(row[4], 16) & _DAD_FAILED}
+    return set()
 
 
 def _with_host(member: Member, connections: Sequence[Ends]) -> list[Ends]:

@@ -386,6 +386,8 @@ class HostFacts(NamedTuple):
     has_empty_log: bool = False
     """Whether the directory holds neither an entry nor a snapshot. That is normal only for a spare."""
     drops: tuple[PeerDrops, ...] = ()
+    is_duplicate: bool = False
+    """Whether the kernel has disabled the IPv6 address of `own`, because another host claimed it."""
 
     @property
     def has_default_timers(self) -> bool:

@@ -74,6 +74,12 @@ def test_a_peer_that_is_down_is_to_be_inspected(health):
     assert "node2 is down: start it, or run `sudo raft-dissect health` there" in health(host(1), packets)
 
 
+def test_a_duplicate_address_is_not_simply_to_be_restored(health):
+    line = health(host(2, has_address=False, is_duplicate=True))
+    assert "because duplicate address detection failed; find the other host" in line
+    assert "restore" not in line
+
+
 def test_a_joining_server_names_the_firewall_that_keeps_it_out(health):
     facts = host(2, members=(Member(address(1), None),), configuration_index=None, is_joining=True)
     line = health(facts._replace(probes=(Probe(address(1), "rejected"),)))

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.support.rig.network import Network
+from tests.support.rig.network import EDGE, Network
 from tests.support.rig.uplinks import ON_LINK, OVERLAYS
 from tests.support.rig.waiting import wait_for
 from tests.support.skips import needs_clusters
@@ -28,6 +28,23 @@ def numbers(addresses):
 _INSPECT = f"{_FACTS}print(numbers(facts.unrouted), facts.lacks_carrier)"
 _UNUSUAL = f"{_FACTS}print(numbers(facts.diverted), numbers(facts.static_neighbours), numbers(facts.sharing_mac))"
 _SWAPPED = f"{_FACTS}print(facts.address_instead)"
+_DUPLICATE = f"{_FACTS}print(facts.has_address, facts.is_duplicate)"
+
+
+def test_an_address_that_failed_duplicate_address_detection_differs_from_a_missing_one():
+    with Network(addressing="ipv6") as network:
+        network.add(1)
+        network.add(2)
+
+        def run(*command):
+            return subprocess.check_output([*network.command(1), *command], text=True).strip()
+
+        inspect = sys.executable, "-c", _DUPLICATE, network.endpoint(2, 9000)
+        assert run(*inspect) == "False False"
+        run("sysctl", "-w", f"net.ipv6.conf.{EDGE}.accept_dad=1", f"net.ipv6.conf.{EDGE}.dad_transmits=1")
+        run("ip", "address", "add", f"{network.ip(2)}/64", "dev", EDGE)
+        wait_for("the detection", lambda: "dadfailed" in run("ip", "address"))
+        assert run(*inspect) == "False True"
 
 
 @pytest.mark.parametrize(("other", "is_named"), [("{}:9000", True), ("{}:9001", False), ("127.0.0.1:9000", False)])

@@ -96,7 +96,7 @@ def has_leader(facts: ClusterFacts, view: HostView) -> bool:
 def lacks_address(facts: ClusterFacts, view: HostView) -> bool:
     """Whether a server's address is missing from its host, and nothing suggests that it is translated."""
     host = view.facts
-    is_proven = host.is_bound_to_address or host.address_instead is not None
+    is_proven = host.is_bound_to_address or host.is_duplicate or host.address_instead is not None
     return host.has_address is False and (is_proven or not _is_reached(facts, view))
 
 
