@@ -241,7 +241,7 @@ KINDS: dict[str, Kind] = {
     "restart_loop": Kind(
         "a server is in a restart loop",
         restarts.restart_loops,
-        ("server_down", "server_restarted", "connections_lost", *_ABSENCE_EFFECTS),
+        ("server_down", "server_restarted", "server_unresponsive", "connections_lost", *_ABSENCE_EFFECTS),
         tracks_end=True,
         topics=("logs",),
         remedy=Step("is in a restart loop", "check its log"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from itertools import pairwise
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import Spans
@@ -80,9 +81,9 @@ def restart_loops(facts: ClusterFacts) -> Iterator[Finding]:
     for name, outages in _outages(facts).items():
         loops: list[list[Absence]] = []
         proven = set(_restarts(facts, outages))
-        for outage in outages:
+        for outage in sorted((*outages, *_resets(facts, name)), key=attrgetter("begun")):
             is_soon = bool(loops) and _uptime(loops[-1][-1], outage) <= LOOP_NS / SECOND_NS
-            if is_soon:  # closed connections only prolong a loop
+            if is_soon:  # closed or reset connections only prolong a loop
                 loops[-1].append(outage)
             elif outage in proven:
                 loops.append([outage])
@@ -91,9 +92,16 @@ def restart_loops(facts: ClusterFacts) -> Iterator[Finding]:
             yield _loop(facts, name, long[-1])
 
 
-def _is_loop(facts: ClusterFacts, outages: Sequence[Absence], proven: Collection[Absence]) -> bool:
+def _resets(facts: ClusterFacts, name: ServerName) -> Iterator[Absence]:
+    """Yield the brief outages that began with resets alone, as an exit does if every socket has unread data."""
+    own = (found for found in facts.absences if found.server == name and found.causes == ("address_changed",))
+    return (found for found in own if found.ended and seconds_of(facts, found) < RESTART_SECONDS)
+
+
+def _is_loop(facts: ClusterFacts, loop: Sequence[Absence], proven: Collection[Absence]) -> bool:
     """Whether enough outages are restarts. A running server would reconnect within a second, unless it is blocked."""
-    restarts = sum(outage in proven for outage in outages)
+    restarts = sum(outage in proven for outage in loop)
+    outages = [outage for outage in loop if outage.kind == "down" or restarts > 1]  # a firewall also resets
     likely = sum(outage in proven or seconds_of(facts, outage) > TOGETHER_NS / SECOND_NS for outage in outages)
     return restarts >= _LOOP or likely > _LOOP
 

@@ -175,6 +175,12 @@ def test_the_replacement_of_a_briefly_isolated_leader_is_no_fault_of_the_observe
     assert "listening address" not in found
 
 
+def test_exits_that_reset_every_connection_do_not_interrupt_a_restart_loop():
+    """LXD's server 2 is killed every 6 s. Three of five times, all its sockets have unread data."""
+    findings = analyze(TEST_DATA / "reported/exits-with-resets.pcapng.xz").root_causes
+    assert [(found.kind, found.ended) for found in findings if found.severity != "note"] == [("restart_loop", None)]
+
+
 def test_the_search_for_the_leader_at_each_start_does_not_hide_a_restart_loop():
     """10.77.0.3 is killed every 6 s. After one start, a brief connection precedes its session by 250 ms."""
     line = run("health", str(TEST_DATA / "reported/restart-loop-at-follower.pcap.xz")).out
