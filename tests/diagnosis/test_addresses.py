@@ -280,6 +280,12 @@ def test_peers_that_refuse_connections_but_keep_opening_their_own_may_be_running
     assert "the hosts of servers 10.77.0.1 and 10.77.0.2 keep connecting to server 10.77.0.3" in line
 
 
+def test_a_follower_names_a_conflict_although_it_recognizes_no_raft_message_of_that_member():
+    """In TLS at 10.77.0.1. A second host announces 10.77.0.3, and resets the connections that the member keeps."""
+    line = run("health", str(TEST_DATA / "reported/duplicate-address-at-follower.pcap.xz")).out
+    assert "several hosts claim the address of server 10.77.0.3" in line
+
+
 def test_sockets_that_outlive_the_resets_of_an_announced_mac_address_prove_a_conflict():
     """A second host answers for LXD's 10.77.0.2, which keeps retransmitting and opens no new connection."""
     line = run("health", str(TEST_DATA / "reported/duplicate-address-without-handshake.pcap.xz")).out

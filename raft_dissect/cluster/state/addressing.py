@@ -145,7 +145,7 @@ class _Address:
         back = self._working_from(last.time_ns)
         if is_flapping and any(failure.last >= self._claims[0].place for failure in self._failures):
             first: Place | None = min(changes[0].place, self._failures[0].place)
-        elif is_flapping and self._has_reset_handshakes(changes[0].place):
+        elif is_flapping and self._is_disrupted(changes[0].place):
             first = changes[0].place
         else:
             first = next((place for place in suspect if self._broke_connections(place)), None)
@@ -163,15 +163,20 @@ class _Address:
             claims=tuple(change.place for change in changes),
         )
 
-    def _has_reset_handshakes(self, since: Place) -> bool:
-        """Whether a server tried to send Raft messages, and its handshakes kept being reset before any steady traffic.
+    def _is_disrupted(self, since: Place) -> bool:
+        """Whether a server's handshakes or open connections kept being reset before any steady traffic.
 
         A follower may see nothing else: it does not connect to the server, and its SYN-ACKs go to the other host.
         """
         evidence = self._evidence
         period = since.time_ns, (self._working_from(since.time_ns) or evidence.end).time_ns
         resets = evidence.opened_from(self._host, "brief").starts(*period)
-        return len(resets) >= thresholds.MIN_REFUSALS and evidence.raft_from(self._name).within(*period) is not None
+        is_server = evidence.raft_from(self._name).within(*period) is not None
+        return (is_server and len(resets) >= thresholds.MIN_REFUSALS) or self._outlives_resets(*period)
+
+    def _outlives_resets(self, first_ns: int, last_ns: int) -> bool:
+        """Whether the host keeps using connections that were reset, so that another host must have sent the resets."""
+        return len(self._kept_sockets().starts(first_ns, last_ns)) >= thresholds.MIN_REFUSALS
 
     def _contested(self, changes: Sequence[Claim]) -> Rebinding | None:
         """Each peer has its own neighbour table, so one that works does not show that the others reach the server."""
@@ -227,7 +232,7 @@ class _Address:
         early = sum(lost.times for lost in timeouts if lost.place.time_ns + thresholds.BLOCKED_NS <= period[1])
         is_proven = (resets > 0 and (back is None or is_announced)) or max(resets, early) >= thresholds.MIN_REFUSALS
         # Without a new handshake, the old connections show it: the other host's resets leave their sockets open.
-        is_proven |= is_announced and len(self._kept_sockets().starts(*period)) >= thresholds.MIN_REFUSALS
+        is_proven |= is_announced and self._outlives_resets(*period)
         was_heard = evidence.raft_from(name).within(first_ns, own[0].place.time_ns) is not None
         is_brief = back is not None and back.time_ns - first_ns < thresholds.BLOCKED_NS
         # A refusal from the other MAC address says nothing about the server, however soon that is reached again.
