@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from datetime import datetime
 from typing import TYPE_CHECKING
 
 from tests.drills.blame import false_absence, false_cause, false_in_situation
@@ -65,7 +66,7 @@ def _in_finding(scene: Scene, finding: Json, until: float | None = None) -> Iter
     for claim in (finding, *finding.get("effects", ())):
         is_harmless = claim["kind"] == "retransmissions" and not (is_alarm and claim is finding)
         if claim["kind"] in CAUSE_KINDS and not is_harmless:
-            yield from false_cause(scene, claim["kind"], scene.servers(claim), until)
+            yield from false_cause(scene, claim["kind"], scene.servers(claim), _own_limit(claim, finding, until))
     yield from false_client_claims(scene, finding, until)
     if scene.situation and scene.situation.refuted and re.search(scene.situation.refuted, finding.get("text", "")):
         yield f"{kind} matches {scene.situation.refuted}"
@@ -75,6 +76,13 @@ def _in_finding(scene: Scene, finding: Json, until: float | None = None) -> Iter
             yield f"{kind} ({'+'.join(sorted(faults)) or 'healthy'})"
     elif is_alarm:
         yield from _in_alarm(scene, finding)
+
+
+def _own_limit(claim: Json, finding: Json, until: float | None) -> float | None:
+    """The latest start of a fault that explains a claim. An effect may begin long after the event of its cause."""
+    if until is None or claim is finding or not claim.get("evidence"):
+        return until
+    return max(until, datetime.fromisoformat(claim["evidence"][0]["time"]).timestamp() + SLACK_SECONDS)
 
 
 def _in_alarm(scene: Scene, finding: Json) -> Iterator[str]:

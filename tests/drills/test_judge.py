@@ -8,6 +8,7 @@ import struct
 from collections import Counter
 from contextlib import nullcontext
 from dataclasses import replace
+from datetime import UTC, datetime
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
@@ -285,6 +286,15 @@ def test_events_may_be_provisional_but_findings_may_not() -> None:
     final, missing = finding("firewall", 2), {"event": "server_missing", "server": host(2), "kind": "gone"}
     assert not verdict(truth, final, events=[missing | time]).false
     assert verdict(truth, final, events=[{"event": "finding_begun", **finding("server_gone", 2), **time}]).false
+
+
+@pytest.mark.parametrize(("seen", "is_false"), [(LATE + 1, False), (ELECTED, True)])
+def test_an_effect_is_dated_by_its_own_evidence(seen: float, is_false: bool) -> None:
+    """A second server stops long after the cluster has lost its leader."""
+    truth = drill(fault("kill", 1), replace(fault("kill", 3), start=LATE, in_effect=LATE))
+    effect = finding("server_down", 3) | {"evidence": [{"time": datetime.fromtimestamp(seen, UTC).isoformat()}]}
+    event = finding("server_down", 1, effects=[effect]) | {"event": "finding_begun", "time_ns": FAULT * 10**9}
+    assert bool(verdict(truth, finding("server_down", 1), at=2, events=[event]).false) == is_false
 
 
 def test_a_server_that_is_back_is_not_missing() -> None:
