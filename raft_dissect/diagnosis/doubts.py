@@ -432,6 +432,9 @@ def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> S
     if doubt.kind == "silent" and doubt.is_repeated:
         fault = f"{suspect} keeps pausing its responses, for up to {duration(doubt.seconds)}"
         return Step(fault, f"run `sudo raft-dissect health --for 60` on {suspect}, and check the network to it")
+    if doubt.kind == "loss" and doubt.server is not None:
+        fault = f"the leader and {suspect} repeatedly retransmitted segments in the last {duration(doubt.seconds)}"
+        return Step(fault, f"check their link for packet loss, and run `health` on {suspect}")
     template = "one write took {}" if doubt.kind == "slow" and not doubt.is_repeated else _DOUBTS[doubt.kind]
     fault = template.format(duration(doubt.seconds), server=suspect)
     if doubt.kind == "no_client" and doubt.server == leader:

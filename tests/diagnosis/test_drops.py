@@ -91,6 +91,12 @@ def test_retransmissions_in_three_seconds_rule_out_healthy_although_no_connectio
     assert (done.code, "repeatedly retransmitted segments" in done.out) == (12, True)
 
 
+def test_the_leader_names_the_only_follower_whose_acks_are_lost():
+    """LXD is idle, and node2 drops a fifth of its outbound segments. Its kernel resends the data at once."""
+    done = run("health", str(TEST_DATA / "services/outbound-loss.leader.pcapng.xz"))
+    assert (done.code, "the leader and server node2 repeatedly retransmitted" in done.out) == (12, True)
+
+
 def test_the_retransmissions_to_a_standby_leave_the_cluster_healthy():
     """Of two stand-bys, one is cut off from the leader, and the other drops a quarter of its inbound segments."""
     assert run("health", str(TEST_DATA / "services/lossy-standby.pcapng.xz")).out.startswith("healthy")

@@ -57,7 +57,7 @@ def with_host_doubts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
         _errors(leader, evidence),
         *(_seemingly_failing(facts, view, leader) for view in facts.hosts),
         *missed,
-        _losses(facts, evidence),
+        _losses(facts, evidence, leader),
         stalls,
         *(_slow_snapshots(view, facts, evidence) for view in facts.hosts),
         *starved,
@@ -244,8 +244,11 @@ def _unanswered_periods(
             yield silence
 
 
-def _losses(facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
-    """Return a doubt if all links together lose segments so often that a longer watch may prove packet loss."""
+def _losses(facts: ClusterFacts, evidence: Evidence, leader: ServerName) -> WriteDoubt | None:
+    """Return a doubt if one link, or all together, lose segments so often that a longer watch may prove packet loss.
+
+    At the leader, it names a follower if no other link has retransmissions.
+    """
     end_ns = evidence.end.time_ns
     recent = range(end_ns - thresholds.STABLE_NS, end_ns)
     routes = (route for _, listener, route in evidence.contacts if listener not in facts.strangers)
@@ -254,7 +257,13 @@ def _losses(facts: ClusterFacts, evidence: Evidence) -> WriteDoubt | None:
     vital = {*voters_of(facts), facts.vantage} - {absence.server for absence in facts.absences}
     paths = [path for path in facts.paths if {path.sender, path.receiver} <= vital]
     places = [loss.place for loss in losses] if loss_rate(losses, LOSSY_SECONDS) else retransmitted(paths, recent)
-    return WriteDoubt("loss", (end_ns - min(places).time_ns) / 1e9) if places else None
+    longer = range(end_ns - thresholds.RECENT_NS, end_ns)  # one idle link has few segments to lose
+    on_one_link = [place for path in paths for place in retransmitted([path], longer)]
+    if not (places := places or on_one_link):
+        return None
+    ends = {end for path in paths if path.retransmissions for end in path[:2]} - {leader}
+    follower = ends.pop() if on_one_link and len(ends) == 1 and facts.vantage == leader else None
+    return WriteDoubt("loss", (end_ns - min(places).time_ns) / 1e9, follower)
 
 
 def _of_follower(
