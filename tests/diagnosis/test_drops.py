@@ -91,10 +91,11 @@ def test_retransmissions_in_three_seconds_rule_out_healthy_although_no_connectio
     assert (done.code, "repeatedly retransmitted segments" in done.out) == (12, True)
 
 
-def test_the_leader_names_the_only_follower_whose_acks_are_lost():
-    """LXD is idle, and node2 drops a fifth of its outbound segments. Its kernel resends the data at once."""
-    done = run("health", str(TEST_DATA / "services/outbound-loss.leader.pcapng.xz"))
-    assert (done.code, "the leader and server node2 repeatedly retransmitted" in done.out) == (12, True)
+@pytest.mark.parametrize(("name", "follower"), [("leader", "node2"), ("sparse", "node1")], ids=["20 %", "15 %"])
+def test_the_leader_names_the_only_follower_whose_acks_are_lost(name, follower):
+    """LXD is idle, and a follower drops some of its outbound segments. Its kernel resends the data at once."""
+    done = run("health", str(TEST_DATA / f"services/outbound-loss.{name}.pcapng.xz"))
+    assert (done.code, f"the leader and server {follower} repeatedly retransmitted" in done.out) == (12, True)
 
 
 def test_the_retransmissions_to_a_standby_leave_the_cluster_healthy():

@@ -257,8 +257,9 @@ def _losses(facts: ClusterFacts, evidence: Evidence, leader: ServerName) -> Writ
     vital = {*voters_of(facts), facts.vantage} - {absence.server for absence in facts.absences}
     paths = [path for path in facts.paths if {path.sender, path.receiver} <= vital]
     places = [loss.place for loss in losses] if loss_rate(losses, LOSSY_SECONDS) else retransmitted(paths, recent)
-    longer = range(end_ns - thresholds.RECENT_NS, end_ns)  # one idle link has few segments to lose
-    on_one_link = [place for path in paths for place in retransmitted([path], longer)]
+    # One idle link has few segments to lose, so all its retransmissions count while they go on.
+    by_link = (retransmitted([path], range(end_ns)) for path in paths)
+    on_one_link = next((found for found in by_link if found and end_ns - max(found).time_ns < thresholds.RECENT_NS), [])
     if not (places := places or on_one_link):
         return None
     ends = {end for path in paths if path.retransmissions for end in path[:2]} - {leader}
