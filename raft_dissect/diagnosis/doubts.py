@@ -130,7 +130,7 @@ def unexplained_slow_stores(facts: ClusterFacts, findings: Sequence[Finding]) ->
 
 
 def _may_slow_down(fault: Finding, run: SlowStores) -> bool:
-    """Whether a fault involves either end of a run. One of the leader's other links does not, unless both lose data."""
+    """Whether a fault can explain a run. Loss on another link cannot, unless the run's own link is lossy too."""
     names = affected(fault)
     is_other_link = KINDS[fault.kind].subject == "link" and len(names) == 2 and not run.is_lossy
     return run.follower in names or (run.leader in names and not is_other_link)
@@ -433,8 +433,8 @@ def write_doubt(facts: ClusterFacts, doubt: WriteDoubt, leader: ServerName) -> S
         fault = f"{suspect} keeps pausing its responses, for up to {duration(doubt.seconds)}"
         return Step(fault, f"run `sudo raft-dissect health --for 60` on {suspect}, and check the network to it")
     if doubt.kind == "loss" and doubt.server is not None:
-        fault = f"the leader and {suspect} repeatedly retransmitted segments in the last {duration(doubt.seconds)}"
-        return Step(fault, f"check their link for packet loss, and run `health` on {suspect}")
+        fault = f"its link with {suspect} had repeated retransmissions in the last {duration(doubt.seconds)}"
+        return Step(fault, f"check that link for packet loss, and run `health` on {suspect}")
     template = "one write took {}" if doubt.kind == "slow" and not doubt.is_repeated else _DOUBTS[doubt.kind]
     fault = template.format(duration(doubt.seconds), server=suspect)
     if doubt.kind == "no_client" and doubt.server == leader:

@@ -109,7 +109,8 @@ def _address_missing(facts: ClusterFacts, view: HostView, name: ServerName, own:
     if view.facts.is_duplicate:
         text = Description(f"cannot use its address {own.address}, because duplicate address detection failed")
         advice = Advice(
-            "find the other host that has it, or a network loop; then delete the address here, and add it again",
+            "find the other host that has it, or a network loop; "
+            "once that conflict is resolved, delete the address here and add it again",
             "`ip address` shows it as `dadfailed`. The kernel does not retry.",
         )
         return _finding("address_missing", name, text, advice)

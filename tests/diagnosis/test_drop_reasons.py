@@ -30,7 +30,8 @@ def health(tmp_path):
 def test_a_filter_that_no_firewall_rule_shows_is_named_once():
     """A tc filter drops all IPv4 packets that arrive at a follower, so its own connections fail too."""
     line = run("health", str(TEST_DATA / "services/tc-filter.pcapng.xz")).out
-    assert "0.2 listens, but a tc filter on its host drops the packets from servers 10.77.0.1 and 10.77.0.3" in line
+    peers = "servers 10.77.0.1 and 10.77.0.3"
+    assert f"server 10.77.0.2 listens, but a tc filter on its host drops the packets from {peers}" in line
     assert (line.count("`tc filter`"), "firewall" in line) == (1, False)
 
 

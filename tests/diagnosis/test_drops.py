@@ -95,7 +95,7 @@ def test_retransmissions_in_three_seconds_rule_out_healthy_although_no_connectio
 def test_the_leader_names_the_only_follower_whose_acks_are_lost(name, follower):
     """LXD is idle, and a follower drops some of its outbound segments. Its kernel resends the data at once."""
     done = run("health", str(TEST_DATA / f"services/outbound-loss.{name}.pcapng.xz"))
-    assert (done.code, f"the leader and server {follower} repeatedly retransmitted" in done.out) == (12, True)
+    assert (done.code, f"its link with server {follower} had repeated retransmissions" in done.out) == (12, True)
 
 
 def test_the_retransmissions_to_a_standby_leave_the_cluster_healthy():

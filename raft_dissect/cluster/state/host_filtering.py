@@ -96,8 +96,8 @@ def _conclusive_probes(view: HostView, attempts: Attempts) -> tuple[tuple[Server
     # A rule that resets a peer's packets also resets its responses to a probe.
     silent = (name for name, probe in view.probes if probe.outcome == "timeout" and name in attempts.failing)
     hindered = hindered_peers(view)
-    filtered = (name for name, probe in view.probes if probe.outcome in ("timeout", "stalled") and name in hindered)
-    untested = *attempts.unsent, *attempts.unresolved, *filtered, *(silent if attempts.is_resetting else ())
+    dropped = (name for name, probe in view.probes if probe.outcome in ("timeout", "stalled") and name in hindered)
+    untested = *attempts.unsent, *attempts.unresolved, *dropped, *(silent if attempts.is_resetting else ())
     if not any(view.responds(name) for name, _ in view.probes if name != view.server):
         # If a peer's data does not arrive, neither may its part of the handshake.
         untested += tuple(n for n, probe in view.probes if probe.outcome == "stalled" and n in attempts.undelivered)

@@ -85,7 +85,7 @@ def rate_limit(lab: Lab) -> None:
     victim, inbound = lab.members[2], ("-i", EDGE, "-p", "tcp")
     lab.network.firewall(victim, *inbound, "-m", "limit", "--limit", "3/s", "--limit-burst", "3", "-j", "ACCEPT")
     lab.network.firewall(victim, *inbound, "-j", "DROP")
-    lab.expect_later(Truth([DEGRADED], [victim], "the firewall on .* drop"), [victim, lab.members[0]])
+    lab.expect_later(Truth([DEGRADED], [victim], "the firewall on its host drops"), [victim, lab.members[0]])
 
 
 def network_policy(lab: Lab) -> None:
