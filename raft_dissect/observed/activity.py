@@ -39,20 +39,20 @@ class Timeline:
         """The result of the latest search, which the next one often repeats."""
 
     def _count_before(self, time_ns: int) -> int:
-        """Return the number of edges before a time."""
+        """Return the number of edges before a time. Compiled code reads `time_ns` six times as fast as `[0]`."""
         edges = self.edges
         if not COMPILED:
             return bisect_left(edges, (time_ns,))
         low = high = min(self._cursor, len(edges))
-        if low and edges[low - 1][0] >= time_ns:
+        if low and edges[low - 1].time_ns >= time_ns:
             high -= 1
-            low = 0 if high and edges[high - 1][0] >= time_ns else high
-        elif high < len(edges) and edges[high][0] < time_ns:
+            low = 0 if high and edges[high - 1].time_ns >= time_ns else high
+        elif high < len(edges) and edges[high].time_ns < time_ns:
             low += 1
-            high = low + _NEAR if low + _NEAR < len(edges) and edges[low + _NEAR][0] >= time_ns else len(edges)
+            high = low + _NEAR if low + _NEAR < len(edges) and edges[low + _NEAR].time_ns >= time_ns else len(edges)
         while low < high:  # in C, comparing the times is faster than comparing tuples
             middle = (low + high) // 2
-            if edges[middle][0] < time_ns:
+            if edges[middle].time_ns < time_ns:
                 low = middle + 1
             else:
                 high = middle
@@ -62,11 +62,11 @@ class Timeline:
     def add(self, first: Place, last: Place, join_ns: int = 0) -> None:
         """Add an interval, and merge it with any existing interval that is at most `join_ns` away."""
         edges = self.edges
-        if not edges or edges[-1][0] < first[0] - join_ns:  # it follows all intervals, as most do
+        if not edges or edges[-1].time_ns < first.time_ns - join_ns:  # it follows all intervals, as most do
             edges += first, last
         else:
-            low = self._count_before(first[0] - join_ns)
-            high = self._count_before(last[0] + join_ns + 1)
+            low = self._count_before(first.time_ns - join_ns)
+            high = self._count_before(last.time_ns + join_ns + 1)
             low, high = low - low % 2, high + high % 2
             if low < high:
                 first, last = min(first, edges[low]), max(last, edges[high - 1])
@@ -95,7 +95,7 @@ class Timeline:
         If `time_ns` is inside an interval, the result is `time_ns` itself, with frame number 0.
         """
         number = self._count_before(time_ns + 1)
-        if number % 2 and self.edges[number - 1][0] < time_ns:
+        if number % 2 and self.edges[number - 1].time_ns < time_ns:
             return _moment(time_ns)
         return self.edges[number - 1] if number else None
 
@@ -105,14 +105,14 @@ class Timeline:
         If `time_ns` is inside an interval, the result is `time_ns` itself, with frame number 0.
         """
         number = self._count_before(time_ns)
-        if number % 2 and self.edges[number][0] > time_ns:
+        if number % 2 and self.edges[number].time_ns > time_ns:
             return _moment(time_ns)
         return self.edges[number] if number < len(self.edges) else None
 
     def end_of(self, time_ns: int) -> int:
         """Return the end of the interval that contains `time_ns`, or `time_ns` itself if there is none."""
         number = self._count_before(time_ns + 1)
-        return self.edges[number][0] if number % 2 else time_ns
+        return self.edges[number].time_ns if number % 2 else time_ns
 
     def forget(self, before_ns: int) -> None:
         """Drop the intervals that ended before `before_ns`, except the last one, which marks the start of a pause."""
@@ -129,7 +129,7 @@ class _Joined(Timeline):
 
     def _is_in_pause(self, time_ns: int) -> bool:
         edges, number = self.edges, self._count_before(time_ns)
-        return 0 < number < len(edges) and time_ns < edges[number][0] <= edges[number - 1][0] + self._pause_ns
+        return 0 < number < len(edges) and time_ns < edges[number].time_ns <= edges[number - 1].time_ns + self._pause_ns
 
     def intervals(self, since_ns: int = 0) -> list[tuple[Place, Place]]:
         joined = Timeline()
@@ -145,8 +145,10 @@ class _Joined(Timeline):
 
     def end_of(self, time_ns: int) -> int:
         edges, number = self.edges, self._count_before(time_ns + 1)
-        while 0 < number < len(edges) and (number % 2 or edges[number][0] - edges[number - 1][0] <= self._pause_ns):
-            time_ns, number = edges[number][0], number + 1
+        while 0 < number < len(edges):
+            if number % 2 == 0 and edges[number].time_ns - edges[number - 1].time_ns > self._pause_ns:
+                break
+            time_ns, number = edges[number].time_ns, number + 1
         return time_ns
 
 

@@ -164,7 +164,7 @@ class RecordFollower:
         if size == _ENCRYPTED_ALERT:
             self._connection.note_alert(End(place, self._by_client))
         elif self._answered is not None and not is_of_handshake:
-            self._answered.note(place[0], place[1], place[2])
+            self._answered.note(place.time_ns, place.frame, place.file)
 
     def _skip(self, missing: int, is_turn: bool, place: Place) -> None:
         """Skip a hole. If the hole hides a header, resynchronize at the next header found."""

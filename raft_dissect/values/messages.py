@@ -472,12 +472,12 @@ class Message:
     @property
     def type(self) -> int:
         """The message type number from the preamble."""
-        return self.preamble[0]
+        return self.preamble.type
 
     @property
     def name(self) -> str:
         """The message's name, such as AppendEntries."""
-        return wire.MESSAGE_NAMES[self.preamble[0]]
+        return wire.MESSAGE_NAMES[self.preamble.type]
 
     @property
     def partial(self) -> bool:

@@ -281,7 +281,7 @@ class ClusterLog:
 
     def commit_run(self, first: int, last: int, term: int, leader: int, leader_term: int, place: Place) -> None:
         """Mark entries `first` to `last`, all of one term, as committed."""
-        index = self.mark(first, last - 1, term, leader, leader_term, place[0], place[1], place[2])
+        index = self.mark(first, last - 1, term, leader, leader_term, place.time_ns, place.frame, place.file)
         while index <= last:
             self.commit(CommittedEntry(index, term, leader, leader_term, place))
             index += 1
