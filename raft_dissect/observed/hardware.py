@@ -47,7 +47,8 @@ class HardwareAddresses:
 
         If the only claim is that frames for the address went to this MAC address, it was merely their next hop.
         """
-        if [(claim.mac, claim.is_unsolicited) for claim in self.claims.get(target, ())] == [(mac, False)]:
+        known = self.claims.get(target, ())
+        if len(known) == 1 and known[0].mac == mac and not known[0].is_unsolicited:
             del self.claims[target]
 
     def confirm(self, host: str, time_ns: int) -> None:

@@ -7,6 +7,7 @@ from raft_dissect.streams.directions cimport Direction
 from raft_dissect.streams.fastpath cimport FastPath
 from raft_dissect.streams.observer cimport Observer
 from raft_dissect.streams.segments cimport Segment
+from raft_dissect.streams.senders cimport Senders
 from raft_dissect.streams.transport cimport Transport
 from raft_dissect.values.batches cimport MessageBatch
 
@@ -20,7 +21,8 @@ cdef class Engine:
     cdef MessageBatch _batch
     cdef Observer _observer
     cdef Transport _transport
-    cdef object _ports, _options, _fragments, _notices, _senders, _block, _before_slow_path
+    cdef object _ports, _options, _fragments, _notices, _block, _before_slow_path
+    cdef Senders _senders
     cdef object _opened, _waits, _losing_until, _lingering
     cdef list _events, _clients, _waiting, _within_payloads
     cdef dict _hosts, _directions, _unended

@@ -404,7 +404,7 @@ class Engine:
         known = self._directions.get(segment.key)
         is_first = known is None
         needs_headers = is_first or segment.flags & (RST | SYN)
-        is_traceroute = needs_headers and self._senders.feed(packet, segment, is_first=is_first)
+        is_traceroute = needs_headers and self._senders.feed(packet, segment, is_first)
         if known is not None and known.connection.reply_wait:
             known.connection.reply_wait -= 1
             if known is known.connection.back:

@@ -6,7 +6,7 @@ capture of `any` has no destination MAC addresses. There, the first packet in th
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from raft_dissect.observed.hardware import Claim
 from raft_dissect.observed.hops import INITIAL_TTLS, Delivery
@@ -25,18 +25,20 @@ _TRACEROUTE_TTL = 30
 _MAX_TRACEROUTES = 1000
 _LAYOUTS = {ETHERTYPE_IPV4: (8, 12, 4), ETHERTYPE_IPV6: (7, 8, 16)}
 """The offsets of the TTL and of the source address in an IP header, and the size of an address."""
+_new_tuple = tuple.__new__  # twice as fast as the constructor of a named tuple
 
 
-class _OuterHeader(NamedTuple):
+class _OuterHeader:
     """The outermost IP header of a packet."""
 
-    ttl: int
-    source: bytes
-    destination: bytes
-    source_mac: bytes
-    """Empty unless the link is Ethernet."""
-    destination_mac: bytes
-    """Also empty in a capture of `any`."""
+    __slots__ = ("destination", "destination_mac", "source", "source_mac", "ttl")
+
+    def __init__(self, ttl: int, source: bytes, destination: bytes, link_macs: tuple[bytes, bytes]) -> None:
+        self.ttl, self.source, self.destination = ttl, source, destination
+        self.source_mac = link_macs[0]
+        """Empty unless the link is Ethernet."""
+        self.destination_mac = link_macs[1]
+        """Also empty in a capture of `any`."""
 
 
 class Senders:
@@ -48,10 +50,10 @@ class Senders:
         self._sees_resolution = False  # whether ARP or neighbour discovery passes the capture filter
         self._next_hops: dict[bytes, bytes] = {}  # by the addresses of a sender and a receiver
 
-    def feed(self, packet: Packet, segment: Segment, *, is_first: bool) -> bool:
+    def feed(self, packet: Packet, segment: Segment, is_first: bool) -> bool:
         """Learn from a connection's first packet, its SYN-ACK or a reset. Return whether it is a traceroute's SYN."""
         header = _outer_header(packet)
-        ttl = header and self._note_delivery(header, segment)
+        ttl = None if header is None else self._note_delivery(header, segment)
         if not is_first:
             return False
         if segment.flags & SYN:
@@ -91,7 +93,7 @@ class Senders:
         is_original = not segment.has_synthesized_header and (any(header.source_mac) or segment.flags & SYN)
         if not is_original or header.source != host_of(segment.key):
             return None
-        host, delivery = host_text(header.source), Delivery(header.ttl, header.source_mac)
+        host, delivery = host_text(header.source), _new_tuple(Delivery, (header.ttl, header.source_mac))
         if segment.flags & RST:
             self._observed.deliveries.note_reset(host, ports_of(segment.key)[0], delivery)
         else:
@@ -100,7 +102,7 @@ class Senders:
 
     def _note_macs(self, header: _OuterHeader, packet: Packet, segment: Segment) -> None:
         """Learn MAC addresses from a connection, whose ARP reply may predate the capture."""
-        place, mac = Place(packet.time_ns, packet.frame, packet.file), header.source_mac.hex(":")
+        mac = header.source_mac.hex(":")
         self._observed.hardware.note_sent(mac, host_text(header.destination))
         if header.destination_mac != header.source_mac:  # an interface without ARP addresses every frame to itself
             self._note_next_hop(header.source, header.destination, header.destination_mac, packet)
@@ -108,7 +110,7 @@ class Senders:
         if header.ttl in INITIAL_TTLS and not segment.flags & RST and any(header.source_mac):
             host, sources = host_text(header.source), self._observed.sources
             if sources.mac_of(host) != mac:
-                sources.note(host, Claim(place, mac, is_unsolicited=False))
+                sources.note(host, Claim(Place(packet.time_ns, packet.frame, packet.file), mac, is_unsolicited=False))
 
     def _note_next_hop(self, sender: bytes, host: bytes, mac: bytes, packet: Packet) -> None:
         """Record the MAC address to which the packets for a host go.
@@ -128,6 +130,6 @@ def _outer_header(packet: Packet) -> _OuterHeader | None:
     if isinstance(found, str) or found[1] not in _LAYOUTS:
         return None
     offset, (ttl_at, source_at, size) = found[0], _LAYOUTS[found[1]]
-    addresses = data[offset + source_at : offset + source_at + 2 * size]
-    ends = addresses[:size], addresses[size:], *macs(packet.link_type, data)
-    return _OuterHeader(data[offset + ttl_at], *ends)
+    source_at += offset
+    source, destination = data[source_at : source_at + size], data[source_at + size : source_at + 2 * size]
+    return _OuterHeader(data[offset + ttl_at], source, destination, macs(packet.link_type, data))
