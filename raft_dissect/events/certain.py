@@ -30,19 +30,22 @@ _TRANSFER_NS = 5_000_000_000
 """After this time, a transfer can no longer make its target the leader."""
 
 
-class CertainEvent(NamedTuple):
-    """An event that is ready to be emitted, unless it is a duplicate."""
+class CertainEvent:
+    """An event that is ready to be emitted, unless it is a duplicate. A named tuple would be slower to create."""
 
-    kind: str
-    place: Place
-    fact: object
-    key: tuple[object, ...]
-    """Identifies the event among those of its kind."""
-    name: tuple[object, ...] = ()
-    """Identifies the event regardless of its packet position.
+    __slots__ = ("fact", "key", "kind", "name", "place")
 
-    Delayed reassembly can reveal an earlier packet for the same event.
-    """
+    def __init__(
+        self, kind: str, place: Place, fact: object, key: tuple[object, ...], name: tuple[object, ...] = ()
+    ) -> None:
+        self.kind, self.place, self.fact = kind, place, fact
+        self.key = key
+        """Identifies the event among those of its kind."""
+        self.name = name
+        """Identifies the event regardless of its packet position.
+
+        Delayed reassembly can reveal an earlier packet for the same event.
+        """
 
 
 class EndedLeadership(NamedTuple):

@@ -392,7 +392,8 @@ class Watch:
 
     def _new(self, certain: Iterable[CertainEvent], number: int) -> Iterator[ClusterEvent]:
         emitted = self._emitted
-        for kind, place, fact, key, name in certain:
+        for found in certain:
+            kind, place, key, name = found.kind, found.place, found.key, found.name
             time_ns, event = place.time_ns, (kind, *key)
             if event in emitted or time_ns < self._before_ns:
                 continue
@@ -403,7 +404,7 @@ class Watch:
                 if time_ns <= before_ns:
                     continue  # already emitted for a later packet
             self._pace.record_event(kind, key[0], time_ns)
-            yield ClusterEvent(kind, place, fact, number)
+            yield ClusterEvent(kind, place, found.fact, number)
 
     def _forget(self, now_ns: int) -> None:
         """Drop the history that is older than `HISTORY_NS`. An idle cluster has none, so it waits for its review."""

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ServerName
     from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.observed.life_signs import LifeSigns
     from raft_dissect.values import Place
 
 _TOLERANCE = 0.25
@@ -41,7 +42,7 @@ def between_refusals(name: ServerName, exits: Sequence[Episode], evidence: Evide
     first, last = min(filter(None, closed), default=None), refused.last_until(end_ns)
     if first is None or last is None or not evidence.at_port(name, "accepted").within(first.time_ns, last.time_ns):
         return []
-    gaps = list(_gaps(name, first.time_ns, last.time_ns, evidence))
+    gaps = list(_gaps(_connected(name, evidence), first.time_ns, last.time_ns))
     sessions = [(until, since) for (_, until), (since, _) in pairwise(gaps) if until]
     if not sessions or not all(_may_be_uptime(name, *session, evidence) for session in sessions):
         return []
@@ -50,9 +51,12 @@ def between_refusals(name: ServerName, exits: Sequence[Episode], evidence: Evide
 
 def with_unseen_exits(known: Sequence[Episode], evidence: Evidence) -> list[Episode]:
     """Return a server's chronological outages, and those in which its sessions kept ending in the same rhythm."""
+    if not known:
+        return []
     found: list[Episode] = []
+    connected = _connected(known[0].server, evidence)
     for episode, following in zip_longest(known, known[1:]):
-        cycles = _cycles(episode, following, evidence)
+        cycles = _cycles(episode, following, connected, evidence)
         exits = [cycle.begun for cycle in cycles]
         count = _in_rhythm([found[-1].begun, *exits]) - 1 if found else 0
         if count < 2 and (count := _in_rhythm(exits)) < _UNPROVEN_EXITS:
@@ -62,12 +66,12 @@ def with_unseen_exits(known: Sequence[Episode], evidence: Evidence) -> list[Epis
     return found
 
 
-def _cycles(episode: Episode, following: Episode | None, evidence: Evidence) -> list[Episode]:
+def _cycles(episode: Episode, following: Episode | None, connected: LifeSigns, evidence: Evidence) -> list[Episode]:
     """Return an outage up to the next session, and the pauses between the later sessions that may be uptimes."""
     name, last = episode.server, following.begun if following else evidence.end
     since_ns = episode.begun.time_ns + thresholds.TOGETHER_NS
     found = [episode]
-    for since, until in _gaps(name, since_ns, last.time_ns, evidence):
+    for since, until in _gaps(connected, since_ns, last.time_ns):
         if until is None or until > last:
             break
         if since.time_ns <= since_ns:
@@ -95,14 +99,18 @@ def _remainder(episode: Episode, last: Episode, evidence: Evidence) -> Iterator[
         yield episode._replace(place=refusal, begun=refusal)
 
 
-def _gaps(name: ServerName, first_ns: int, last_ns: int, evidence: Evidence) -> Iterator[tuple[Place, Place | None]]:
-    """Yield the start and the end of each period in which a server's host had no connection with the cluster.
+def _connected(name: ServerName, evidence: Evidence) -> LifeSigns:
+    """Return the times at which a server's host had a connection with the cluster."""
+    return reduce(or_, (evidence.opened_from(host, "held") for host in evidence.hosts(name)), evidence.process(name))
+
+
+def _gaps(connected: LifeSigns, first_ns: int, last_ns: int) -> Iterator[tuple[Place, Place | None]]:
+    """Yield the start and the end of each period in which a host had no connection.
 
     A starting application looks for the leader on brief connections, so the pauses between those are no exits.
     """
-    held = reduce(or_, (evidence.opened_from(host, "held") for host in evidence.hosts(name)), evidence.process(name))
     started: Place | None = None
-    for since, until in held.gaps(first_ns, last_ns):
+    for since, until in connected.gaps(first_ns, last_ns):
         is_starting = since and started and since.time_ns - started.time_ns < thresholds.TOGETHER_NS
         least_ns = thresholds.TOGETHER_NS if is_starting else thresholds.IN_FLIGHT_NS
         if since and (not until or until.time_ns - since.time_ns > least_ns):
