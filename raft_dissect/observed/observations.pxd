@@ -9,7 +9,7 @@ cdef class ObservedConnection:
     cdef public Activity sent, served, answered, first
     cdef public object observations, client, server, accepted, found, handshake, saturation, hello, alert, end
     cdef public object round_trips, keep_alive, client_ns
-    cdef public bint is_acknowledged, is_fatal, is_half_open, is_synthesized, is_over
+    cdef public bint is_acknowledged, is_encrypted, is_fatal, is_half_open, is_synthesized, is_over
     cdef object _idle_ns
 
     cpdef note_ack(self, by_client, time_ns, has_payload)

@@ -159,6 +159,7 @@ class ObservedConnection:
         "handshake",
         "hello",
         "is_acknowledged",
+        "is_encrypted",
         "is_fatal",
         "is_half_open",
         "is_over",
@@ -210,6 +211,8 @@ class ObservedConnection:
         self.end: End | None = None
         self.round_trips: Histogram | None = None
         """Round-trip times of the client's segments, in nanoseconds."""
+        self.is_encrypted = False
+        """Whether it has carried TLS records that were not decrypted."""
         self.is_synthesized = False
         """Whether the connection is known only from system calls, so its data may never have been delivered."""
         self.is_over = False

@@ -119,6 +119,7 @@ class Observer:
         records = self.observations.records
         if direction.records is None and records is not None and self._is_tls(direction, segment):
             direction.records = RecordFollower(observed, direction.activity, records)
+            observed.is_encrypted = True
         if direction.records is not None:
             time_ns, frame, file = place
             direction.records.segment(

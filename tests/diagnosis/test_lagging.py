@@ -269,3 +269,9 @@ def test_the_rejections_of_a_deposed_leaders_last_requests_are_no_catch_up_once_
     late = rewriting.suffix(rewriting.read(PCAPS / "s7-cowsql-0.22.1-nopv.pcap"), 5)
     findings = analyze(rewriting.write(late, tmp_path / "late.pcapng")).findings
     assert "slow_catch_up" not in [finding.kind for finding in findings]
+
+
+def test_the_flooded_heartbeats_of_another_follower_are_no_snapshot():
+    """The cluster is healthy, and its switch learns no MAC address. Only the traffic of 10.77.0.1 is readable."""
+    out = run("health", str(TEST_DATA / "services/flooding-switch.follower.pcapng.xz")).out
+    assert out.startswith("unknown: no fault found: server 10.77.0.1 follows the leader")

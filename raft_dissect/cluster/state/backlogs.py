@@ -97,7 +97,8 @@ def _long_message(
     # With slow timers, the idle time after a short message can be as long as a transfer.
     if run is not None and run.last_ns >= max(recently_ns, run.first.time_ns + thresholds.TOGETHER_NS):
         return Backlog(receiver, leader, "transfer", run.first, bytes=run.bytes)
-    if facts.estimated:
+    # Keys or a trace may reveal only some connections. A switch can flood those between two other hosts.
+    if facts.estimated or (connection.is_encrypted and not any(map(evidence.is_traced, (leader, receiver)))):
         return None
     if responded := evidence.raft_from(receiver, leader).last_until(end_ns):
         return Backlog(receiver, leader, "transfer", responded) if evidence.is_bulk(leader, receiver) else None
