@@ -97,7 +97,18 @@ class Delivery:
         evidence, name = self._evidence, self._name
         peers = {listener for client, listener, _ in evidence.contacts if client == name}
         lost = (evidence.at_port(name, "lost_response"), *(evidence.at_port(to, "lost_request", name) for to in peers))
-        return any(signs.within(begun.time_ns, until.time_ns) for signs in lost)
+        return any(signs.within(begun.time_ns, until.time_ns) for signs in lost) or self._dials_in_vain(begun, until)
+
+    def _dials_in_vain(self, begun: Place, until: Place) -> bool:
+        """Whether the server's host opened a connection in a silence, on which no data has arrived since.
+
+        A client writes at once. If its own host drops the data, no sequence number shows the loss.
+        """
+        last_ns = min(until.time_ns, self._end.time_ns - thresholds.JUST_NOW_NS)
+        period = range(begun.time_ns + thresholds.IN_FLIGHT_NS, last_ns)
+        routes = (route for client, _, route in self._evidence.contacts if client == self._name)
+        empty = (found for route in routes for found in route.open if found.is_established and not found.sent.last_ns)
+        return any(found.accepted is not None and found.accepted.time_ns in period for found in empty)
 
     def _is_starting(self, begun: Place, until: Place) -> bool:
         """Whether a silence lies in the first seconds after a restart, while the server loads its log and connects."""
