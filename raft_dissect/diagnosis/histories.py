@@ -54,11 +54,21 @@ def unproven_paths(facts: ClusterFacts, view: HostView) -> Step | None:
     if young := [name for name in opened if name in voters_of(facts) and end_ns - opened[name] < STABLE_NS]:
         action = "unless a start or an election was planned, check the logs; capture for longer"
         return Step(f"its connections with {servers(young)} were opened moments ago", action)
+    if losing := [name for name, found in histories.items() if _has_past_losses(found) and _has_grown(found, view)]:
+        return Step(f"the packet loss to {servers(losing)} continues", "check `ip -s link` on both hosts, and the path")
     is_short = end_ns - view.first.time_ns < STABLE_NS
     lossy = [name for name, history in histories.items() if _has_past_losses(history) or _has_past_stalls(history)]
     if is_short and lossy:
         return Step(f"the packet loss to {servers(lossy)} may recur", "capture for longer")
     return None
+
+
+def _has_grown(history: PeerHistory, view: HostView) -> bool:
+    """Whether the kernel has counted a retransmission since the recent inspections began."""
+    earlier = (found for process in view.recent_processes for found in process.histories)
+    return any(
+        found.address == history.address and found.retransmissions < history.retransmissions for found in earlier
+    )
 
 
 def recent_stall(facts: ClusterFacts, view: HostView) -> Step | None:

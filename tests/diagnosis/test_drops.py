@@ -98,6 +98,12 @@ def test_the_leader_names_the_only_follower_whose_acks_are_lost(name, follower):
     assert (done.code, f"its link with server {follower} had repeated retransmissions" in done.out) == (12, True)
 
 
+def test_a_lossy_link_is_not_healthy_while_the_kernel_keeps_counting_retransmissions():
+    """A switch drops ECN-capable packets, which only the connections that 10.77.0.2 opens have."""
+    done = run("health", str(TEST_DATA / "services/ecn-dropped.leader.pcapng.xz"))
+    assert (done.code, "the packet loss to server 10.77.0.2 continues" in done.out) == (12, True)
+
+
 def test_the_retransmissions_to_a_standby_leave_the_cluster_healthy():
     """Of two stand-bys, one is cut off from the leader, and the other drops a quarter of its inbound segments."""
     assert run("health", str(TEST_DATA / "services/lossy-standby.pcapng.xz")).out.startswith("healthy")
