@@ -171,6 +171,8 @@ def peer_routes(facts: ClusterFacts, view: HostView) -> Iterator[Step]:
         )
     twins = [name for name, member in facts.listed if member.address in view.facts.sharing_mac]
     taken = {found.server for found in facts.rebindings if found.is_proven and not found.is_over}
+    # A switch sends to the twin that it heard last, so their outages alternate.
+    failing |= {fault.receiver for fault in facts.link_faults if fault.kind == "blocked"}
     if not (failing - {*view.misled} - taken).isdisjoint(twins):  # proxy ARP and ipvlan share one on purpose
         names = twins if twins[1:] else [view.server, *twins]
         yield Step(f"{servers(names)} have the same MAC address", "check `ip link` there, if a host was cloned")

@@ -148,7 +148,7 @@ def _with_suspects(facts: ClusterFacts, found: Condition) -> Condition:
         return found._replace(remarks=(*routes, *found.remarks))
     is_troubled = found.state == "degraded" or found.leader is None or found.has_doubts or facts.still_missing
     unheard = found.members.unseen if found.members else ()
-    if not (is_troubled or any(view.is_starved or view.server in unheard for view in facts.hosts)):
+    if not (is_troubled or facts.link_faults or any(view.is_starved or view.server in unheard for view in facts.hosts)):
         return found
     said = joined("; ", (*found.remarks, *found.faults, found.next_step or ""))
     paths = [step.text for view in facts.hosts for step in unusual_paths(facts, view) if step.action not in said]

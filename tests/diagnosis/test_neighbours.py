@@ -109,3 +109,9 @@ def test_a_reply_that_needed_several_requests_is_remembered(requests, was_unansw
     neighbours.note_reply("a", "b", (10 + requests[-1]) * SECOND)
     assert neighbours.was_unanswered("a", "b", 10 * SECOND) == was_unanswered
     assert not neighbours.was_unanswered("a", "b", 20 * SECOND)
+
+
+def test_cloned_followers_are_named_although_the_last_outage_of_either_has_ended():
+    """10.77.0.2 has taken the MAC address of 10.77.0.1, and the switch sends to them in turn."""
+    out = run("health", str(TEST_DATA / "services/cloned-mac.leader.pcapng.xz")).out
+    assert out.startswith("unknown: servers 10.77.0.1 and 10.77.0.2 have the same MAC address")
