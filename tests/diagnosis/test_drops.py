@@ -98,6 +98,12 @@ def test_the_leader_names_the_only_follower_whose_acks_are_lost(name, follower):
     assert (done.code, f"its link with server {follower} had repeated retransmissions" in done.out) == (12, True)
 
 
+def test_retransmissions_without_a_pause_are_not_one_burst():
+    """A switch drops the leader's inbound ACKs, unless they report a duplicate. Every heartbeat is sent twice."""
+    done = run("health", str(TEST_DATA / "services/all-acks-lost.leader.pcapng.xz"))
+    assert (done.code, "repeatedly retransmitted segments" in done.out) == (12, True)
+
+
 def test_a_lossy_link_is_not_healthy_while_the_kernel_keeps_counting_retransmissions():
     """A switch drops ECN-capable packets, which only the connections that 10.77.0.2 opens have."""
     done = run("health", str(TEST_DATA / "services/ecn-dropped.leader.pcapng.xz"))

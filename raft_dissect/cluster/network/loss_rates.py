@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
+from raft_dissect.values import Place
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from raft_dissect.cluster.facts import PathFact, ServerName
+    from raft_dissect.cluster.facts import PathEvent, PathFact, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import Loss
-    from raft_dissect.values import Place
     from raft_dissect.values.host import PeerHistory
 
 LOSSY_SECONDS = 3
@@ -42,9 +42,17 @@ def retransmitted(paths: Sequence[PathFact], period_ns: range) -> list[Place]:
     Unlike `loss_rate`, this counts lost ACKs too, and needs no second loss on the same connection.
     """
     events = (event for path in paths for event in path.events if event.kind == "retransmissions")
-    places = [place for event in events for place in (event.place, event.last) if place.time_ns in period_ns]
+    places = [place for event in events for place in _moments(event) if place.time_ns in period_ns]
     rate = sum(path.retransmissions for path in paths) / max(sum(path.segments for path in paths), 1)
     return places if _is_lossy(rate, places, LOSSY_SECONDS) else []
+
+
+def _moments(event: PathEvent) -> list[Place]:
+    """Return the ends of a series of retransmissions. A long one has no pause of a second, so add its last seconds."""
+    last_ns, step_ns = event.last.time_ns, thresholds.TOGETHER_NS
+    is_long = last_ns - event.place.time_ns >= LOSSY_SECONDS * step_ns
+    between = (Place(last_ns - seconds * step_ns, 0) for seconds in range(1, LOSSY_SECONDS) if is_long)
+    return [event.place, *between, event.last]
 
 
 def _is_lossy(rate: float, places: Iterable[Place], least_seconds: int) -> bool:
