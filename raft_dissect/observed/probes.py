@@ -61,6 +61,12 @@ class CapturedProbes:
                 has_data = probe.has_data or is_data
                 probes[index] = probe._replace(answered_ns=first_ns, is_ignored=is_ignored, has_data=has_data)
 
+    def besides(self, sources: Container[str]) -> CapturedProbes:
+        """Return a read-only view without the probes that some hosts have sent."""
+        others = CapturedProbes()
+        others._probes = {hosts: probes for hosts, probes in self._probes.items() if hosts[0] not in sources}
+        return others
+
     def latest(self, source: str, target: str) -> CapturedProbe | None:
         """Return the last probe from one host to another."""
         return next(reversed(self._probes.get((source, target), ())), None)
@@ -70,11 +76,11 @@ class CapturedProbes:
         last = self.last_until(targets, port, reported_ns - _OVERDUE_NS)
         return last if last and last.answered_ns and last.answered_ns - last.time_ns <= _OVERDUE_NS else None
 
-    def unanswered_from(self, targets: Container[str], port: int | None, first_ns: int, last_ns: int) -> set[str]:
-        """Return the hosts that probed a server in a period, and were refused or got no answer."""
-        probes = ((source, p) for (source, host), kept in self._probes.items() if host in targets for p in kept)
-        unanswered = ((source, probe) for source, probe in probes if probe.port == port and probe.answered_ns is None)
-        return {source for source, probe in unanswered if first_ns <= probe.time_ns <= last_ns}
+    def has_unanswered(self, targets: Container[str], port: int | None, first_ns: int, last_ns: int) -> bool:
+        """Whether a probe of a server that began in a period was refused, or got no answer."""
+        probes = (probe for (_, host), kept in self._probes.items() if host in targets for probe in kept)
+        unanswered = (probe for probe in probes if probe.port == port and probe.answered_ns is None)
+        return any(first_ns <= probe.time_ns <= last_ns for probe in unanswered)
 
     def last_until(self, targets: Container[str], port: int | None, time_ns: int) -> CapturedProbe | None:
         """Return the last probe of a server that had begun by a time."""

@@ -288,5 +288,5 @@ def test_the_syn_of_a_refused_probe_outlasts_many_successful_ones():
         probes.note_opened(source, target, second * SECOND)
         if second != 5:
             probes.note_sent(target, source, second * SECOND + 1, is_data=True)
-    assert probes.unanswered_from({target.host}, target.port, 5 * SECOND, 7 * SECOND) == {source.host}
-    assert not probes.unanswered_from({target.host}, target.port, 6 * SECOND, 200 * SECOND)
+    assert probes.has_unanswered({target.host}, target.port, 5 * SECOND, 7 * SECOND)
+    assert not probes.has_unanswered({target.host}, target.port, 6 * SECOND, 200 * SECOND)

@@ -72,6 +72,8 @@ def test_a_server_may_turn_a_stranger_away(tmp_path):
         ("intercepted", "proxy or a NAT rule on server 10.77.3.3", "TLS settings of server 10.77.2.2"),
         # The same for member 2, and the proxy responds in HTTP.
         ("intercepted.probe", "proxy or a NAT rule on server 10.77.2.2", "another program responds"),
+        # The proxy runs on host 2. The switch floods the leader's probes, which are answered.
+        ("intercepted.flooded", "proxy or a NAT rule on server 10.77.0.2", "10.77.0.3 closes new connections"),
         # The router passes the connections of node3 to a proxy that never responds.
         ("intercepted.stalled", "proxy or a NAT rule on server node3", "is hung"),
         ("intercepted.stalled", "degraded: server node2 is leader", "file descriptors"),

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts.hosts import Attempts, HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.observed.observations import Observations
+    from raft_dissect.observed.probes import CapturedProbes
     from raft_dissect.values import Place
 
 
@@ -62,6 +63,13 @@ def probe_target(name: ServerName, facts: ClusterFacts) -> tuple[set[str], int |
     return {*map(canonical, member.hosts)}, port_number(member.address)
 
 
+def own_probes(name: ServerName, view: HostView, facts: ClusterFacts, observations: Observations) -> CapturedProbes:
+    """Return the captured probes that this host may have sent to a member. A switch also floods those of the others."""
+    members = {canonical(host) for other, member in facts.listed if other != name for host in member.hosts}
+    own = {*map(canonical, view.facts.own.hosts if view.facts.own else ())}  # several members can share a host
+    return observations.probes.besides(members - own)
+
+
 def _with_rejections(
     attempts: Attempts, lifted: Mapping[ServerName, Place], view: HostView, facts: ClusterFacts, evidence: Evidence
 ) -> Attempts:
@@ -80,9 +88,8 @@ def _answered_after_all(
 
     The local server's responses may be to the probes of other hosts.
     """
-    probes = observations.probes
     for name, probe in (found for found in view.probes if found[0] != view.server):
-        target = *probe_target(name, facts), view.place.time_ns
+        probes, target = own_probes(name, view, facts, observations), (*probe_target(name, facts), view.place.time_ns)
         if probe.outcome in ("stalled", "timeout") and (captured := probes.answered(*target)):
             yield name, captured.is_ignored
         elif probe.is_closed and (captured := probes.last_until(*target)) and captured.has_data:
@@ -150,11 +157,9 @@ def _is_complete(time_ns: int, evidence: Evidence) -> bool:
 def _has_syn(
     name: ServerName, view: HostView, first_ns: int, last_ns: int, facts: ClusterFacts, observations: Observations
 ) -> bool:
-    """Whether a failed probe of this host was captured. A switch also floods those of other members."""
-    sources = observations.probes.unanswered_from(*probe_target(name, facts), first_ns - IN_FLIGHT_NS, last_ns)
-    members = {canonical(host) for other, member in facts.listed if other != name for host in member.hosts}
-    own = {*map(canonical, view.facts.own.hosts if view.facts.own else ())}  # several members can share a host
-    return bool(sources - (members - own))
+    """Whether a failed probe of this host was captured."""
+    probes = own_probes(name, view, facts, observations)
+    return probes.has_unanswered(*probe_target(name, facts), first_ns - IN_FLIGHT_NS, last_ns)
 
 
 def _is_remote(name: ServerName, own: ServerName, evidence: Evidence) -> bool:

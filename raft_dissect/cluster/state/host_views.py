@@ -9,7 +9,7 @@ from raft_dissect.cluster.network.loss_rates import has_heavy_loss, may_be_own_l
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.host_connections import with_connections
 from raft_dissect.cluster.state.host_drops import recent_drops
-from raft_dissect.cluster.state.host_filtering import probe_target
+from raft_dissect.cluster.state.host_filtering import own_probes, probe_target
 from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.interception import with_interception
 from raft_dissect.cluster.state.redirections import nat_faults
@@ -181,7 +181,7 @@ def _was_probed_faster(
     name: ServerName, seconds: float, view: HostView, facts: ClusterFacts, observations: Observations
 ) -> bool:
     """Whether the latest probe refutes the kernel's round-trip time, which stays inflated after an outage."""
-    probe = observations.probes.last_until(*probe_target(name, facts), view.place.time_ns)
+    probe = own_probes(name, view, facts, observations).last_until(*probe_target(name, facts), view.place.time_ns)
     return bool(probe and probe.answered_ns and probe.answered_ns - probe.time_ns < seconds * SECOND_NS)
 
 
