@@ -324,8 +324,10 @@ def misdirected(facts: ClusterFacts, view: HostView) -> Step | None:
     others = listed - {found.leader for found in facts.unseen_leaders if found.term > term}
     followers = {view.server, *(others if former and former <= listed else ())} - former
     for flow in (flow for flow in facts.traffic if flow.sender != flow.receiver in followers):
-        is_lasting = (facts.last_seen(flow.sender) or flow.first).time_ns - flow.first.time_ns >= facts.timing.hung_ns
-        is_responding = is_lasting and [*flow.messages] == ["AppendEntriesResult"]
+        lasted_ns = (facts.last_seen(flow.sender) or flow.first).time_ns - flow.first.time_ns
+        # A former leader's queued requests get a response too, but not at the pace of heartbeats.
+        is_steady = facts.timing.hung_ns <= lasted_ns <= sum(flow.messages.values()) * facts.timing.following_ns
+        is_responding = is_steady and [*flow.messages] == ["AppendEntriesResult"]
         if is_responding and receivers(facts, flow.sender) == {flow.receiver}:
             receiver = "this member" if flow.receiver == view.server else server(flow.receiver)
             return Step(

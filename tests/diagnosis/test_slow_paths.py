@@ -82,6 +82,11 @@ def test_late_responses_to_a_deposed_leader_are_not_misdirected():
     assert "instead of the leader" not in line("saturated-uplink.deposed")
 
 
+def test_a_few_responses_to_unreadable_requests_are_not_misdirected():
+    """A middlebox strips the window scale, so the requests of this former leader trickle out for a minute."""
+    assert "instead of the leader" not in line("tiny-window.deposed")
+
+
 def test_a_check_of_a_host_is_not_told_to_capture_both_directions():
     """Both followers are starved of CPU time. One responds to a request from before this member stepped down."""
     assert line("starved-followers").rstrip().endswith("run `health` on the other voters")
