@@ -117,7 +117,8 @@ def test_a_server_whose_firewall_lets_out_only_handshakes_and_acks_is_not_hung(n
     assert "hung" not in run("report", path).out
 
 
-def test_a_follower_whose_new_connections_carry_no_data_is_not_hung_for_its_leader():
-    """10.77.0.2 drops its outbound packets of more than 80 bytes. The check ran at the leader."""
-    out = run("health", str(TEST_DATA / "services/outbound-data-dropped.leader.pcapng.xz")).out
-    assert "server 10.77.0.2 is unresponsive: check its process and the network" in out
+@pytest.mark.parametrize(("name", "host"), [("leader", "10.77.0.2"), ("successor", "10.77.0.3")])
+def test_a_follower_whose_new_connections_carry_no_data_is_not_hung_for_its_leader(name, host):
+    """The follower drops its outbound packets of more than 80 bytes. The check ran at the leader."""
+    out = run("health", str(TEST_DATA / f"services/outbound-data-dropped.{name}.pcapng.xz")).out
+    assert f"server {host} is unresponsive: check its process and the network" in out

@@ -105,7 +105,8 @@ class Delivery:
         A client writes at once. If its own host drops the data, no sequence number shows the loss.
         """
         last_ns = min(until.time_ns, self._end.time_ns - thresholds.JUST_NOW_NS)
-        period = range(begun.time_ns + thresholds.IN_FLIGHT_NS, last_ns)
+        worked = self.working.last_until(begun.time_ns)  # a silence can be older than its first request
+        period = range(worked.time_ns + thresholds.IN_FLIGHT_NS if worked else 0, last_ns)
         routes = (route for client, _, route in self._evidence.contacts if client == self._name)
         empty = (found for route in routes for found in route.open if found.is_established and not found.sent.last_ns)
         return any(found.accepted is not None and found.accepted.time_ns in period for found in empty)
