@@ -53,6 +53,11 @@ def small_leader_mtu(lab: Lab) -> None:
     lab.judge(Truth([DEGRADED], [leader], "large packets from .* are lost"), lab.check("--quiet", [leader]))
 
 
+def flood(lab: Lab) -> None:
+    """The switch learns no MAC address, so each member also receives the others' packets. That is no fault."""
+    _shell(lab, _HUB, f"ip link set {BRIDGE} type bridge ageing_time 0")
+
+
 def route_through_tunnel(lab: Lab) -> None:
     """Route all traffic through the hub, which forwards at most 1,400 bytes and says so. That is no fault."""
     _send_single_segments(lab)

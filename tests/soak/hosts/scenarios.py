@@ -364,6 +364,7 @@ SCENARIOS = {
     "source-removed": Scenario(networks.source_removed),
     "saturated-uplink": Scenario(networks.saturated_uplink, loaded=True),
     "path-mtu-discovery": Scenario(_after(networks.route_through_tunnel, no_fault)),
+    "flooding-switch": Scenario(_after(networks.flood, no_fault)),
     "empty-member-list": Scenario(empty_member_list, products=_GO),
     # A follower cannot see that another follower's writes fail.
     "read-only": _of_drills("disk-read-only", "read-only", "no fault found|degraded"),
