@@ -415,7 +415,8 @@ class Watch:
         self._forgot_ns = now_ns
         if self.estimated is not None:
             self.estimated.forget(before)
-        self._emitted = {key: time for key, time in self._emitted.items() if time >= before or key[0] == "server"}
+        for key in [key for key, time in self._emitted.items() if time < before and key[0] != "server"]:
+            del self._emitted[key]  # most remain, and a new dictionary would hash them all
         self._endings = {
             term: reported
             for term, reported in self._endings.items()

@@ -2,6 +2,7 @@
 
 import cython
 
+from raft_dissect.streams.link cimport macs, network_layer
 from raft_dissect.streams.segments cimport Segment, host_of, ports_of
 
 cdef object _new_tuple

@@ -90,18 +90,16 @@ class SteadyState:
             return None
         if term != terms.current(sender) or not terms.reached(receiver, term):
             return None
+        leader_term = trackers.leaders.current(sender) if message.type == APPEND_ENTRIES else None
+        if message.type == APPEND_ENTRIES and (leader_term is None or leader_term.term != term):
+            return None
         same = template(message, STEADY_FIELDS)
         if same is None:
             return None
         flow = trackers.flows.of(message, sender, receiver)
         start = StreamStart(message.preamble, same, term, max(proven, sender.first_seen), flow)
-        if message.type == APPEND_ENTRIES:
-            leader_term = trackers.leaders.current(sender)
-            return (
-                None
-                if leader_term is None or leader_term.term != term
-                else Appends(trackers, start, leader_term, receiver)
-            )
+        if leader_term is not None:
+            return Appends(trackers, start, leader_term, receiver)
         if not sender.has_sent_shape(shape_of(message.preamble, False)):
             return None
         return Results(trackers, start, sender, receiver)

@@ -13,7 +13,7 @@ from raft_dissect.values.messages cimport Message
 
 cdef bytes _NOT_STALE
 cdef Py_ssize_t _APPEND_LENGTH, _PREAMBLE_LENGTH
-cdef object _unpack_entry
+cdef object _unpack_entry, _new_tuple
 
 
 cdef class SteadyStream:

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 _NOT_STALE = bytes(8)
 _APPEND_LENGTH = APPEND_ENTRIES_HEAD.size
 _unpack_entry = ENTRY_STRUCT.unpack_from
+_new_tuple = tuple.__new__  # twice as fast as the constructor of a named tuple
 
 
 class StreamStart(NamedTuple):
@@ -106,7 +107,7 @@ class SteadyStream:
         """Pass the accumulated state to the trackers, and return the packet position of the latest message."""
         self.flow.add(self.name, self.rows, self.size)
         self.rows = self.size = 0
-        sender, seen = self.sender, Place(self.seen_ns, self.seen_frame, self.seen_file)
+        sender, seen = self.sender, _new_tuple(Place, (self.seen_ns, self.seen_frame, self.seen_file))
         if sender.last_seen is None or seen > sender.last_seen:
             sender.last_seen = seen
         return seen
@@ -216,7 +217,7 @@ class Results(SteadyStream):
     def flush(self) -> Place:
         seen = super().flush()
         if self.led:
-            answered = Place(self.answered_ns, self.answered_frame, self.answered_file)
+            answered = _new_tuple(Place, (self.answered_ns, self.answered_frame, self.answered_file))
             self.elections.record_response(self.sender, self.leader, answered)
         return seen
 
