@@ -48,7 +48,10 @@ def retransmitted(paths: Sequence[PathFact], period_ns: range) -> list[Place]:
 
 
 def _moments(event: PathEvent) -> list[Place]:
-    """Return the ends of a series of retransmissions. A long one has no pause of a second, so add its last seconds."""
+    """Return the first and the last retransmission of a series. If it is long, add one time for each final second.
+
+    A series has no pause of more than a second, so each of those seconds had a retransmission.
+    """
     last_ns, step_ns = event.last.time_ns, thresholds.TOGETHER_NS
     is_long = last_ns - event.place.time_ns >= LOSSY_SECONDS * step_ns
     between = (Place(last_ns - seconds * step_ns, 0) for seconds in range(1, LOSSY_SECONDS) if is_long)

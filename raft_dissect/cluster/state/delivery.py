@@ -97,9 +97,10 @@ class Delivery:
         evidence, name = self._evidence, self._name
         peers = {listener for client, listener, _ in evidence.contacts if client == name}
         lost = (evidence.at_port(name, "lost_response"), *(evidence.at_port(to, "lost_request", name) for to in peers))
-        return any(signs.within(begun.time_ns, until.time_ns) for signs in lost) or self._dials_in_vain(begun, until)
+        is_lost = any(signs.within(begun.time_ns, until.time_ns) for signs in lost)
+        return is_lost or self._has_empty_connection(begun, until)
 
-    def _dials_in_vain(self, begun: Place, until: Place) -> bool:
+    def _has_empty_connection(self, begun: Place, until: Place) -> bool:
         """Whether the server's host opened a connection in a silence, on which no data has arrived since.
 
         A client writes at once. If its own host drops the data, no sequence number shows the loss.
