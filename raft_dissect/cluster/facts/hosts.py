@@ -183,7 +183,7 @@ class HostView(NamedTuple):
     seemingly_failing_ns: tuple[int, ...] = ()
     """When a remote server's recent responses to this host's statements had the size of a common failure."""
     unacknowledging: tuple[ServerName, ...] = ()
-    """The peers to which a connection of the local server has been retransmitting for seconds."""
+    """The peers to which a connection of the local server has been retransmitting for seconds, or has just given up."""
     without_port: tuple[ServerName, ...] = ()
     """The members for which the host has no free ephemeral port. They were not probed."""
     slow_peers: tuple[tuple[ServerName, float], ...] = ()

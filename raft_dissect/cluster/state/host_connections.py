@@ -40,7 +40,6 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
         has_refused=any(lost.receiver == view.server != lost.sender for lost in refusals),
     )
     view = with_filtering(view._replace(attempts=attempts), facts, evidence, observations)
-    stuck = () if view.facts.process is None else view.facts.process.unacknowledging
     waits = {name: wait_ns for name, wait_ns in _client_waits(evidence, inspected) if name != view.server}
     long_stalled = dict(_stalled_before_capture(view, facts, evidence))
     return view._replace(
@@ -60,8 +59,23 @@ def with_connections(view: HostView, facts: ClusterFacts, evidence: Evidence, in
             if is_recent(answered_ns, end_ns)
             and evidence.directory.at(str(connection.server)) not in (None, view.server)
         ),
-        unacknowledging=tuple(dict.fromkeys(name for at, name in _peers(view, facts.listed).items() if at in stuck)),
+        unacknowledging=tuple(dict.fromkeys(_unacknowledging(view, facts, evidence))),
     )
+
+
+def _unacknowledging(view: HostView, facts: ClusterFacts, evidence: Evidence) -> Iterator[ServerName]:
+    """Yield the peers to which a connection is stuck, or was stuck until it timed out. A timeout is no recovery."""
+    if view.facts.process is None:
+        return
+    recent = evidence.end.time_ns - RECENT_NS, evidence.end.time_ns
+    for host, name in _peers(view, facts.listed).items():
+        if host in view.facts.process.unacknowledging:
+            yield name
+        elif any(host in process.unacknowledging for process in view.recent_processes):
+            answers = evidence.at_port(name, "accepted", view.server) | evidence.at_port(name, "refused", view.server)
+            has_ended = any(route.ended_within(*recent) for route in evidence.routes(name, view.server))
+            if has_ended and not answers.within(*recent) and not view.responds(name):
+                yield name
 
 
 def _unconnected(view: HostView, facts: ClusterFacts, evidence: Evidence) -> tuple[ServerName, ...]:
