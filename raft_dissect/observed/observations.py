@@ -73,6 +73,7 @@ EvidenceKind = Literal[
     "lost_request",
     "lost_response",
     "interrupted",
+    "unsent",
     "led",
     "leaderless",
 ]
@@ -92,6 +93,7 @@ EvidenceKind = Literal[
   which neither the capture nor its peer has received.
 - `interrupted`: a connection that seemed idle for seconds was losing packets. The client's host ignored a keep-alive,
   or its next packet showed that it had data to retransmit.
+- `unsent`: the traced client wrote data that no packet carried, although its connection was captured before.
 - `led`, `leaderless`: the server answered dqlite's `Leader` request with a leader, or without one.
 """
 _PAYLOAD_KINDS: tuple[EvidenceKind, ...] = ("sent", "served", "answered")

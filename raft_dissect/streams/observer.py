@@ -110,6 +110,8 @@ class Observer:
             if by_client and observed.saturation is not None:
                 observed.saturation.retransmission(position, place)
             return
+        if not segment.flags & ACK and by_client and direction.connection.is_on_wire and segment.is_synthesized:
+            self._route(observed).mark("unsent", place)
         if not direction.activity.last_ns:
             direction.first_position = position
             self._first_payload(direction, observed, segment.data, place)

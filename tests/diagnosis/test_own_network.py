@@ -393,3 +393,11 @@ def test_a_new_connection_does_not_end_the_loss_of_segments_that_may_exceed_the_
     """From `live --process -i` at an LXD follower. The MTU fault lasts, and the leader has just reconnected."""
     findings = analyze(TEST_DATA / "services/mtu-then-reconnect.pcapng.xz").findings
     assert [found.ended for found in findings if found.kind == "server_unresponsive"] == [None]
+
+
+@pytest.mark.parametrize("command", ["health", "events"])
+def test_requests_that_never_left_the_leader_make_no_follower_hung(command):
+    """The leader loses its carrier for 4 s. Its followers' clients are heard again before any retransmission."""
+    found = run(command, str(TEST_DATA / "services/own-link-flaps.slow-timers.pcapng.xz")).out
+    assert "10.77.0.5 had no carrier" in found
+    assert "hung" not in found

@@ -173,6 +173,9 @@ class Delivery:
         evidence = self._evidence
         if ended is None and evidence.lifecycle and self.is_dialling():
             return False
+        # Later requests may be held back only because a hung process has left its socket unread.
+        if evidence.at_port(self._name, "unsent").within(begun.time_ns, begun.time_ns + self._timing.following_ns):
+            return False
         inbound = [link.connections for link in evidence.links(self._name) if link.receiver == self._name]
         until = max(ended or self._end, self._raft.first_from(begun.time_ns + thresholds.TOGETHER_NS) or self._end)
         ends = (end for group in inbound for end in group.ended(begun.time_ns, until.time_ns))
