@@ -396,6 +396,14 @@ def test_a_leader_that_pauses_regularly_is_not_taken_for_one_with_slow_timers():
     assert "server 10.77.0.2, whose heartbeats keep pausing" in refused.advice
 
 
+@pytest.mark.parametrize("name", ["leader-stalls.short-timers", "leader-stalls.short-timers.follower"])
+def test_pauses_among_many_fast_heartbeats_are_the_leaders_fault(name):
+    """Each write blocks the leader, 10.77.0.5, for 0.9 s. Both other voters time out, and 10.77.0.2 is unreachable."""
+    assert "10.77.0.4" not in run("health", path(name)).out
+    (refused,) = (finding for finding in analyze(path(name)).findings if finding.kind == "vain_candidate")
+    assert (refused.severity, "whose heartbeats keep pausing" in refused.advice) == ("note", True)
+
+
 @pytest.mark.parametrize("name", ["leader-keeps-pausing", "leader-keeps-pausing.follower"])
 def test_a_follower_that_requests_votes_whenever_its_leader_stalls_is_not_blamed(name):
     """Each write blocks the leader for 900 ms, twice the election timeout. 10.77.1.1 drops its outbound packets."""

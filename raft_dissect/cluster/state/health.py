@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from itertools import pairwise
 from math import inf
 from typing import TYPE_CHECKING, Literal, NamedTuple
@@ -184,8 +185,17 @@ def keeps_pausing(facts: ClusterFacts, leader: ServerName, timeout_seconds: floa
     failing = {lost.receiver for lost in facts.unreached}  # the requests to these pause for another reason
     pairs = (pair for pair in facts.replication if pair.leader == leader and pair.follower not in failing)
     spreads = [pair.heartbeat_seconds for pair in pairs if pair.heartbeat_seconds]
-    timeout_seconds = min(timeout_seconds, facts.election_timeout_seconds)
-    return bool(spreads) and min(spread.p95 for spread in spreads) > timeout_seconds
+    usual_seconds = facts.election_timeout_seconds
+    if not spreads or min(spread.p95 for spread in spreads) > min(timeout_seconds, usual_seconds):
+        return bool(spreads)
+    # With fast timers, even frequent pauses are few among the intervals. The elections that they cause count them.
+    timed_out = Counter(
+        found.candidate
+        for found in facts.elections
+        if found.leader == leader and (found.silent_seconds or 0) > usual_seconds and not found.retransmissions
+    )
+    is_shared = min(spread.max for spread in spreads) > usual_seconds
+    return is_shared and any(count > 1 and answers_heartbeats(facts, name, leader) for name, count in timed_out.items())
 
 
 def _is_campaigning(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
