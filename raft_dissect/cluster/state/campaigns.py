@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 def campaigning(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Iterator[Episode]:
     """Yield the episodes in which a server kept requesting votes, because the leader's heartbeats did not reach it."""
     for leader, last, until_ns in _terms(facts) if facts.elections else ():
-        for rounds in _series(name, leader, last, facts) if leader.leader != name else ():
+        for rounds in _series(name, leader, last, facts, evidence) if leader.leader != name else ():
             if rounds[-1].time_ns <= until_ns:
                 yield from _unled(name, leader, rounds, facts, evidence)
 
@@ -173,17 +173,26 @@ def _may_have_refused(name: ServerName, leader: ServerName, asked: Place, facts:
     return any((found.by, found.of) == (leader, name) and found.place >= asked for found in refusals)
 
 
-def _series(name: ServerName, leader: Leadership, last: Place, facts: ClusterFacts) -> list[list[Place]]:
+def _series(
+    name: ServerName, leader: Leadership, last: Place, facts: ClusterFacts, evidence: Evidence
+) -> list[list[Place]]:
     """Return a server's unbroken series of vote requests against a leader up to `last`, oldest first."""
     elections = between(facts.elections, leader.first, last)
     rounds = [election.place for election in elections if election.candidate == name and election.term > leader.term]
     owed = max(_promotions_from_spare(name, facts), default=leader.first) if rounds else leader.first
     series: list[list[Place]] = []
-    for place in (place for place in rounds if place >= owed):
+    for place in (place for place in rounds if place >= owed and not _is_shared(name, leader, place, facts, evidence)):
         if not series or place.time_ns - series[-1][-1].time_ns > _round_ns(name, place, facts):
             series.append([])
         series[-1].append(place)
     return series
+
+
+def _is_shared(name: ServerName, leader: Leadership, asked: Place, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether a vote request fell into a silence of the leader that made another server request votes too."""
+    gap = evidence.raft_from(leader.leader).gap_at(asked.time_ns)
+    rounds = between(facts.elections, gap.since, gap.until or evidence.end) if gap and gap.since else ()
+    return any(found.candidate not in (name, leader.leader) for found in rounds)
 
 
 def _promotions_from_spare(name: ServerName, facts: ClusterFacts) -> Iterator[Place]:
