@@ -214,7 +214,7 @@ def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
     if receiver == facts.vantage and all(fault.is_unsent for fault in proving):  # the requests do arrive
         advice = Advice(f"check whether {server(receiver)} drops ARP or ICMPv6")
     return Finding.of(
-        severity="warning" if name == "firewall" else "problem",
+        severity="warning" if name in ("firewall", "partition") else "problem",
         kind=name,
         description=text.followed_by(_impact(facts, (receiver, *senders), ended)),
         advice=advice,
@@ -246,6 +246,12 @@ def _rejected(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str,
 
 
 def _filtered(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:
+    if all(fault.is_intermittent for fault in faults):
+        text = Description(
+            f"connection attempts {link} {span.verb('failed', 'have failed')} intermittently {span.text}",
+            f"no packet {span.verb('came', 'comes')} from its host while they {span.verb('failed', 'fail')}",
+        )
+        return "partition", text, Advice("check both hosts for a flapping link, and the network between them")
     is_proven = any(fault.proves_firewall for fault in faults)
     cause = "a firewall" if is_proven else "a firewall or a partition"
     summary = (

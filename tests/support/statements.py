@@ -76,9 +76,9 @@ class Finding(NamedTuple):
     text: str
 
     def is_supported_by(self, others: Sequence[Finding]) -> bool:
-        """`peers_down` names the observer and its missing peers, so an absence or a firewall of each refines it."""
+        """`peers_down` names the observer and its missing peers, so an absence or a blocked link of each refines it."""
         alarms = (other for other in others if other.severity != "note")
-        absent = [other.servers[0] for other in alarms if other.kind in (*_ABSENCES, "firewall")]
+        absent = [other.servers[0] for other in alarms if other.kind in (*_ABSENCES, "firewall", "partition")]
         peers = self.servers[1:] if self.kind == "peers_down" else ()
         is_itemized = bool(peers) and all(any(_is_same(peer, server) for server in absent) for peer in peers)
         return is_itemized or any(map(self.is_refined_by, others))

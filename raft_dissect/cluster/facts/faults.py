@@ -132,6 +132,8 @@ class LinkFault(NamedTuple):
     """Whether the lost segments may have been large. A trace does not show the data that its process never read."""
     may_be_overflow: bool = False
     """Whether the receiver's process may have hung long ago, so that its full listen backlog drops the attempts."""
+    is_intermittent: bool = False
+    """Whether the receiver accepted a connection meanwhile, and its host then sent nothing while attempts failed."""
 
     @property
     def proves_firewall(self) -> bool:

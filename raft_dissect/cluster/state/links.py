@@ -15,6 +15,7 @@ from raft_dissect.cluster.state.hosts import lacks_address
 from raft_dissect.cluster.state.losses import is_lossy, lossy_links
 from raft_dissect.cluster.state.outages import (
     SUSTAINED_NS,
+    Outage,
     are_large,
     attempt_count,
     is_awaited,
@@ -26,6 +27,7 @@ from raft_dissect.cluster.state.outages import (
     proof_of_delivery,
 )
 from raft_dissect.cluster.state.overheard import until_overheard
+from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -37,7 +39,6 @@ if TYPE_CHECKING:
     )
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
-    from raft_dissect.cluster.state.outages import Outage
 
 
 def link_faults(facts: ClusterFacts, failed: Sequence[Outage], evidence: Evidence) -> tuple[LinkFault, ...]:
@@ -156,7 +157,19 @@ def _fault(outage: Outage, kind: LinkFaultKind, evidence: Evidence) -> LinkFault
         is_selective=_is_selective(outage, evidence),
         is_unsent=all(lost.kind in ("unresolved", "unreachable") and not lost.by for lost in outage.failures),
         is_size_unknown=is_size_unknown(outage.failures),
+        is_intermittent=_is_intermittent(outage, evidence),
     )
+
+
+def _is_intermittent(outage: Outage, evidence: Evidence) -> bool:
+    """Whether the latest connection attempts met a silent host, although an earlier one in the outage was accepted."""
+    if not (connects := outage.of_kind("unanswered")):
+        return False
+    latest = Outage(outage.sender, outage.receiver, connects[-1:], None)
+    first_ns, accepted = latest.first.time_ns, evidence.at_port(outage.receiver, "accepted", outage.sender)
+    meanwhile = first_ns + thresholds.IN_FLIGHT_NS, max(latest.last_failure_ns(evidence.end), first_ns + SECOND_NS)
+    has_worked = accepted.within(outage.first.time_ns + thresholds.TOGETHER_NS, first_ns) is not None
+    return has_worked and not evidence.packets(outage.receiver).within(*meanwhile)
 
 
 def _may_be_overflow(outage: Outage, others: Sequence[Outage], evidence: Evidence) -> bool:

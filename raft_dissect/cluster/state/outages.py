@@ -205,7 +205,11 @@ def _is_up(outage: Outage, evidence: Evidence) -> bool:
         return False
     packets = evidence.packets(outage.receiver)
     failed_ns = outage.last_failure_ns(evidence.end)
-    if seen := packets.within(outage.first.time_ns + thresholds.IN_FLIGHT_NS, failed_ns):
+    # The capture may have dropped a response, so that the attempts before and after that belong to two outages.
+    gap = evidence.drops.last_until(failed_ns) if outage.of_kind("unanswered") else None
+    if seen := packets.within(
+        max(outage.first.time_ns + thresholds.IN_FLIGHT_NS, gap.time_ns if gap else 0), failed_ns
+    ):
         return not _is_recovery(seen, failed_ns, outage)
     # A single retransmission belongs to an outage that began before the capture, or while it dropped packets.
     first = outage.failures[0]
