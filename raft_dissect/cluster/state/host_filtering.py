@@ -206,10 +206,13 @@ def _dropped_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) ->
         return ()
     # Clients soon abandon an attempt to connect, so one inspection may find none.
     unsent = {split(address) for process in view.recent_processes[-2:] for address in process.unsent}
+    # A follower soon stops dialling all but its leader. Its earlier attempts met the same rule if no packet shows them.
+    timeouts = (lost for lost in facts.unreached if (lost.sender, lost.kind, lost.ended) == (own, "unanswered", None))
+    earlier = {lost.receiver for lost in timeouts if unsent and not lost.captured and would_show(lost, evidence)}
     return tuple(
         name
         for name, member in facts.listed
-        if any((canonical(host), split(member.address)[1]) in unsent for host in member.hosts)
+        if name in earlier or any((canonical(host), split(member.address)[1]) in unsent for host in member.hosts)
         if name not in (own, *view.missing_routes.peers, *view.misled, *dict(view.slow_peers))
         if not (view.responds(name) or _was_reached(name, own, evidence))
     )
