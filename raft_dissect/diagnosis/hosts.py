@@ -16,7 +16,6 @@ from raft_dissect.diagnosis.words import SAFE_RESTART, listed, quorum_impact, se
 from raft_dissect.util.addresses import split
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import counted, duration
-from raft_dissect.values.host import SLOW_WRITE_MS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -24,8 +23,8 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.diagnosis.findings import Severity
-    from raft_dissect.values import Member
-    from raft_dissect.values.host import ServerProcess
+    from raft_dissect.values import Member, Place
+    from raft_dissect.values.host import HostFacts, ServerProcess
 
 SEGMENT_BYTES = 8 << 20
 """A server allocates its log in files of this size."""
@@ -82,6 +81,9 @@ def _own_faults(facts: ClusterFacts, view: HostView, name: ServerName, own: Memb
     yield from memory.restarts_after_kills(view, name)
     yield from _process(facts, view, name)
     yield from _past_pause(facts, view, name)
+    if view.past_slow_disk is not None:  # after the current faults of the same kind, which displace it
+        earlier, shown, ended = view.past_slow_disk
+        yield _slow_disk(earlier, name, ended)._replace(evidence=(shown,))
     if host.process is not None and host.process.is_socket_deleted:
         text = Description("listens on a UNIX socket whose file was deleted", "local clients cannot connect to it")
         advice = _restart(facts, name, "restart it, and any systemd socket unit,")
@@ -238,19 +240,18 @@ def _storage(view: HostView, name: ServerName) -> Iterator[Finding]:
         text = Description(summary, f"its data directory can grow by {free_bytes >> 10:,} KiB")
         advice = Advice(FREE_SPACE)
         yield _finding("storage_unwritable", name, text, advice, "problem")
-    elif (detail := _slow_disk(view)) is not None:
-        advice = Advice("check the disk and its other users with `iostat -x`")
-        yield _finding("process_stalled", name, Description("has a slow disk", detail), advice)
+    elif view.facts.has_slow_disk:
+        yield _slow_disk(view.facts, name, None)
 
 
-def _slow_disk(view: HostView) -> str | None:
-    """Return the evidence of a slow disk. A single stall is none."""
-    write_ms, appends = view.facts.write_ms, view.slow_appends_ms
+def _slow_disk(host: HostFacts, name: ServerName, ended: Place | None) -> Finding:
+    appends, recent = host.process.slow_appends_ms if host.process else (), "" if ended else "recent "
+    detail = f"its device took {duration((host.write_ms or 0) / 1000)} for each {recent}write"
     if len(appends) > 1:
-        return f"{len(appends)} recent writes to its log blocked for at least {duration(min(appends) / 1000)} each"
-    if write_ms is not None and write_ms >= SLOW_WRITE_MS:
-        return f"its device took {duration(write_ms / 1000)} for each recent write"
-    return None
+        detail = f"{len(appends)} {recent}writes to its log blocked for at least {duration(min(appends) / 1000)} each"
+    text = Description(f"{'had' if ended else 'has'} a slow disk", detail)
+    advice = Advice("check the disk and its other users with `iostat -x`")
+    return _finding("process_stalled", name, text, advice)._replace(ended=ended)
 
 
 def _membership(view: HostView, name: ServerName) -> Iterator[Finding]:

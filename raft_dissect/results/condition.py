@@ -275,7 +275,8 @@ def _leader_unknown(
     reason, advice = why_no_leader_is_seen(facts, findings, steps)
     # Without a leader, some failed writes are a mere symptom, and their advice is that no action is needed.
     causes = [note for note in findings if (note.severity, KINDS[note.kind].subject) != ("note", "writes")]
-    hints = [step.text for step in _just_over(facts, findings)] if steps else clues(facts, causes)
+    over = _just_over(facts, findings) if steps else _lost_links(facts, findings)
+    hints = [*(step.text for step in over), *(() if steps else clues(facts, causes))]
     warnings = [lost for view in facts.hosts if (lost := probed_quorum(facts, view, known.members))]
     if steps and steps[0].is_direct and any(is_waiting_voter(facts, view) for view in facts.hosts):
         warnings.append(Step("this member sees no leader", ""))
@@ -328,9 +329,14 @@ def _just_over(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:
     running = (view for view in facts.hosts if not (view.is_paused and view.server in facts.still_missing))
     pauses = (recent_pause(view) for view in running if not view.is_often_paused)
     over = (found for found in findings if found.kind in ("no_route", "address_missing", "oom_killed") and found.ended)
+    ended = (Step(finding.summary, finding.action) for finding in over)
+    return [*filter(None, pauses), *_lost_links(facts, findings), *ended]
+
+
+def _lost_links(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:
+    """Return the recent failures of the inspected hosts' links that have no finding."""
     named = {name for finding in findings if KINDS[finding.kind].is_direct for name in finding.servers[:1]}
-    links = (lost_link(view) for view in facts.hosts if view.server not in named)
-    return [*filter(None, (*pauses, *links)), *(Step(finding.summary, finding.action) for finding in over)]
+    return [*filter(None, (lost_link(view) for view in facts.hosts if view.server not in named))]
 
 
 def _unheard(facts: ClusterFacts, found: Health, findings: Sequence[Finding]) -> list[str]:

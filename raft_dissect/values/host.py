@@ -38,6 +38,8 @@ JOINING = 1
 """The `state` of a member of LXD or Incus that has not joined yet."""
 _MAX_EARLIER = 16
 """Inspections are about two seconds apart."""
+_MAX_OUTAGES = 300
+"""Enough for the ten minutes that a live analysis retains."""
 
 ProbeOutcome = Literal["responded", "refused", "stalled", "rejected", "unreachable", "timeout", "no_port"]
 """
@@ -399,6 +401,12 @@ class HostFacts(NamedTuple):
         """Whether the local server's process exists, but is stopped or frozen."""
         return self.process is not None and self.process.is_paused
 
+    @property
+    def has_slow_disk(self) -> bool:
+        """Whether several recent writes to the log blocked, or the device is slow on average. One stall is no proof."""
+        has_stalls = self.process is not None and len(self.process.slow_appends_ms) > 1
+        return has_stalls or (self.write_ms or 0) >= SLOW_WRITE_MS
+
     def lasting(self) -> HostFacts:
         """Return only the member list, which a long recording repeats in each file."""
         return HostFacts(self.members, self.configuration_index)
@@ -430,6 +438,10 @@ class Inspection(NamedTuple):
     """For each address, the latest `denied_ns` of the earlier probes."""
     last_stalled: tuple[tuple[str, Place], ...] = ()
     """For each address, the latest inspection whose `stalled_ms` exceeded that of the previous one by `STALLED_MS`."""
+    link_outages: tuple[tuple[Place, Place], ...] = ()
+    """The latest periods, each from one inspection to the next, in which the host was cut off at some time."""
+    slow_disk: tuple[HostFacts, Place, Place] | None = None
+    """The last facts that showed a slow disk, their inspection, and the next one."""
 
     def followed_by(self, facts: HostFacts, place: Place) -> Inspection:
         """Return the next inspection of the same host."""
@@ -444,6 +456,7 @@ class Inspection(NamedTuple):
         earlier = (*self.earlier, (self.facts, self.place))[-_MAX_EARLIER:]
         paused = [at for _, at in takewhile(lambda found: found[0].is_paused, reversed(earlier))]
         pause = (paused[-1], place) if paused and not facts.is_paused else self.pause
+        outage = [(self.place, place)] if _was_cut_off(self.facts, facts) else []
         if not facts.records:  # other writes have displaced the last heartbeat from the end of the log
             facts = facts._replace(heartbeat_overdue_seconds=self.facts.heartbeat_overdue_seconds)
         return self._replace(
@@ -457,7 +470,15 @@ class Inspection(NamedTuple):
             last_denied_ns=tuple((dict(self.last_denied_ns) | denied).items()),
             last_stalled=tuple((dict(self.last_stalled) | dict.fromkeys(_stalled(self.facts, facts), place)).items()),
             back_online=tuple((dict(self.back_online) | dict.fromkeys(_back_online(earlier, facts), place)).items()),
+            link_outages=(*self.link_outages, *outage)[-_MAX_OUTAGES:],
+            slow_disk=(self.facts, self.place, place) if self.facts.has_slow_disk else self.slow_disk,
         )
+
+
+def _was_cut_off(before: HostFacts, after: HostFacts) -> bool:
+    """Whether a host had no link to any member at one of two inspections, or lost its carrier in between."""
+    has_lost_carrier = before.counters and after.counters and after.counters.since(before.counters).carrier_losses
+    return bool(has_lost_carrier) or any(0 < len(found.unrouted) >= len(found.members) - 1 for found in (before, after))
 
 
 def _stalled(before: HostFacts, after: HostFacts) -> list[str]:

@@ -468,3 +468,21 @@ def test_one_pause_of_the_leader_in_a_short_check_is_not_taken_for_slow_timers()
     """LXD's only voter is stopped for 4 s."""
     done = run("health", str(TEST_DATA / "services/paused-sole-voter.stand-by.pcapng.xz"))
     assert (done.code, "its heartbeats paused for up to 4.5 s" in done.out) == (12, True)
+
+
+def test_a_leader_whose_link_flaps_has_no_firewall_and_its_other_follower_is_not_blamed():
+    """At the follower 10.77.0.1. The link of 10.77.0.3 is down for 4 s of every 6 s, and both followers campaign."""
+    found = run("health", str(TEST_DATA / "services/leader-link-flaps.follower.pcapng.xz")).out
+    assert "to server 10.77.0.3 have failed intermittently" in found
+    assert [words for words in ("firewall", "10.77.0.2") if words in found] == []
+
+
+def test_a_late_response_is_no_request_that_a_former_leader_has_ignored():
+    """The leader 10.77.0.2 learns of a newer term. The disk of 10.77.0.1 delays its last response by 1.8 s."""
+    assert "hung" not in run("report", str(TEST_DATA / "services/late-response-to-former-leader.pcapng.xz")).out
+
+
+def test_a_slow_disk_stays_reported_while_no_leader_sends_entries():
+    """Each write of 10.77.0.1 is delayed by 0.9 s. It has written nothing in the last 15 s."""
+    findings = analyze(TEST_DATA / "services/leader-link-flaps.follower.pcapng.xz").findings
+    assert any(found.summary.endswith("had a slow disk") and found.ended for found in findings)

@@ -401,3 +401,25 @@ def test_requests_that_never_left_the_leader_make_no_follower_hung(command):
     found = run(command, str(TEST_DATA / "services/own-link-flaps.slow-timers.pcapng.xz")).out
     assert "10.77.0.5 had no carrier" in found
     assert "hung" not in found
+
+
+@pytest.mark.parametrize(
+    ("name", "command", "peer"),
+    [
+        ("own-link-flaps.candidate", "health", "fd77::3 is"),
+        ("own-link-flaps.follower", "events", "10.77.0.3 is unresponsive"),
+        ("own-link-flaps.closed-probe", "health", "10.77.0.1 closes"),
+    ],
+)
+def test_a_host_whose_link_flaps_blames_no_peer_for_what_it_missed(name, command, peer):
+    """The link is down for 4 s of every 6 s. Responses and probes are lost, or wait for TCP's backoff."""
+    found = run(command, str(TEST_DATA / f"services/{name}.pcapng.xz")).out
+    assert "its cable" in found
+    assert peer not in found
+
+
+def test_earlier_attempts_that_never_left_the_host_show_no_firewall_at_the_peer():
+    """10.77.0.5 drops its outbound packets for 45 s. In the last 22 s, it has dialled only the leader, 10.77.0.1."""
+    found = line("outbound-drops.long-check")
+    assert "cannot connect to servers 10.77.0.2 and 10.77.0.1, because the firewall on its host" in found
+    assert "behind a firewall" not in found

@@ -218,6 +218,10 @@ class HostView(NamedTuple):
     """The peers whose hosts keep completing TLS handshakes with the local server, while they refuse its connections."""
     drops: tuple[tuple[ServerName, PeerDrops], ...] = ()
     """The segments from and to each member that the host's kernel has dropped in the last few seconds."""
+    link_outages: tuple[tuple[Place, Place], ...] = ()
+    """The periods between two inspections in which the host had no link to any peer at some time."""
+    past_slow_disk: tuple[HostFacts, Place, Place] | None = None
+    """The last earlier facts that showed a slow disk, their inspection, and the next one. Only writes show it."""
 
     @property
     def redirected(self) -> tuple[ServerName, ...]:

@@ -105,6 +105,8 @@ def _view(inspection: Inspection, listed: Sequence[ListedServer], evidence: Evid
         last_denied_ns=tuple((names[at], time_ns) for at, time_ns in inspection.last_denied_ns if at in names),
         last_stalled=tuple((names[address], last) for address, last in inspection.last_stalled if address in names),
         past_pause=inspection.pause,
+        link_outages=inspection.link_outages,
+        past_slow_disk=inspection.slow_disk,
         back_online=tuple((names[address], since) for address, since in inspection.back_online if address in names),
         missing_routes=MissingRoutes(peers, faulty.lacks_carrier, ended, lacked_address),
         slow_peers=tuple((name, seconds) for name, seconds in round_trips if seconds >= QUEUED_SECONDS),
@@ -158,7 +160,7 @@ def _attributed(view: HostView, facts: ClusterFacts, evidence: Evidence, observa
         if name not in (*view.without_port, *view.misled)
         if probe.outcome == "responded" or (name not in unrouted and rebound.isdisjoint((name, view.server)))
         if not (probe.outcome == "refused" and _is_refused_on_path(name, facts, evidence))
-        if not (has_lost_carrier and name != view.server and probe.outcome in _UNANSWERED)
+        if not (has_lost_carrier and name != view.server and (probe.outcome in _UNANSWERED or probe.is_closed))
         if not (probe.outcome in ("timeout", "stalled") and is_lossy and _may_be_loss(facts, view, name, evidence))
     )
     return view._replace(

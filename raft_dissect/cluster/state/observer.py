@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, Election, Rebinding, ServerName
+    from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.causes import Episode
     from raft_dissect.cluster.state.outages import Outage
@@ -64,6 +65,7 @@ class Observers:
         self._unsent = {name for view in facts.hosts for name in view.attempts.unsent}
         self._stuck = {(view.server, peer) for view in facts.hosts for peer in view.unacknowledging}
         """The links on which an inspected host's kernel keeps retransmitting. A short capture may not show that."""
+        self._cut_off = [period for view in facts.hosts if view.server == facts.vantage for period in _cut_off(view)]
         self._outages: dict[ServerName, dict[ServerName, list[Outage]]] = {}
         """By receiver and sender."""
         for outage in outages:
@@ -83,7 +85,7 @@ class Observers:
         by_host = self._by_its_host(episode)  # dropped packets do not change what the host shows
         episode = by_host or episode
         seen = episode if episode.attempts & _DIRECT else self._without_drops(episode)
-        return seen if by_host or seen is None else self._with_observer(seen)
+        return seen if by_host or seen is None else self._unless_cut_off(self._with_observer(seen))
 
     def may_lose_packets(self, name: ServerName, peers: Collection[ServerName], first: Place, last: Place) -> bool:
         """Whether a server's own packets to some peers went unanswered in a period, or left no trace on the wire."""
@@ -144,6 +146,15 @@ class Observers:
             shown = "silence" if episode.evidence == "isolated" else episode.evidence
             return episode._replace(evidence=shown).observing("observer answered")
         return None
+
+    def _unless_cut_off(self, episode: Episode) -> Episode:
+        """Keep the observer a suspect if an outage of its own link, and the backoff after it, cover a whole episode."""
+        if not self._cut_off or episode.server == self._vantage or "address rebound" in episode.attempts:
+            return episode
+        begun_ns = episode.begun.time_ns + self._evidence.timing.pause_ns  # when the next message was due
+        until_ns = (episode.ended or self._evidence.end).time_ns
+        is_covered = any(first_ns <= begun_ns and until_ns <= last_ns for first_ns, last_ns in self._cut_off)
+        return episode._replace(attempts=episode.attempts - {"observer answered"}) if is_covered else episode
 
     def _has_exited(self, episode: Episode) -> bool:
         """Whether the observer's process exited before a response was overdue, and has not been started again."""
@@ -401,6 +412,15 @@ class Observers:
 
 def _with_faulty_observer(episode: Episode) -> Episode:
     return episode._replace(attempts=episode.attempts - {"observer answered"} | {"observer unreachable"})
+
+
+def _cut_off(view: HostView) -> list[_Period]:
+    """Return the periods in which a host's link was down, or its connections may still have been in backoff."""
+    merged: list[tuple[Place, Place]] = []
+    for first, last in view.link_outages:
+        is_continued = bool(merged) and first.time_ns <= _all_back_ns(*merged[-1])
+        merged.append((merged.pop()[0] if is_continued else first, last))
+    return [(first.time_ns, _all_back_ns(first, last)) for first, last in merged]
 
 
 def reconnected_ns(begun: Place, evidence: Evidence) -> int:
