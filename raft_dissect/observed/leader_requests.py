@@ -21,6 +21,8 @@ WORD_RECORDS = (24, 25, 32)
 _WORD = 8
 _WRITES = 3
 _MAX_TRACKED = 256
+_AT_ONCE_NS = 1_000_000_000
+"""The writes follow each other at once. The pongs of LXD's event WebSocket have the same size, but are 10 s apart."""
 
 
 class _Opening(NamedTuple):
@@ -45,7 +47,8 @@ class LeaderRequests:
                 if record.by_client and size in WORD_RECORDS and connection.accepted is not None:
                     put(self._openings, connection, _Opening(size, 1, record.place), _MAX_TRACKED)
             elif record.by_client and size == opening.size:
-                self._openings[connection] = _Opening(size, opening.writes + 1, record.place)
+                is_prompt = record.place.time_ns - opening.place.time_ns <= _AT_ONCE_NS
+                self._openings[connection] = _Opening(size, opening.writes * is_prompt + 1, record.place)
             elif (size - opening.size) % _WORD == 0:
                 del self._openings[connection]
                 if not record.by_client and opening.writes == _WRITES:

@@ -4,7 +4,11 @@ import pytest
 
 from raft_dissect import analyze
 from raft_dissect.commands.expectations import awaits_write, began_late, sees_all_it_can
+from raft_dissect.observed.activity import Activity
+from raft_dissect.observed.leader_requests import LeaderRequests
+from raft_dissect.observed.observations import Observations, ObservedConnection, TlsRecord
 from raft_dissect.results.condition import conditions
+from raft_dissect.values import Endpoint, Place
 from raft_dissect.values.host import Load
 from tests.support.build.heartbeats import beat
 from tests.support.build.hosts import FOLLOWING, LEADING, RUNNING, host, write_inspected
@@ -28,6 +32,18 @@ def test_every_member_names_the_server_whose_event_loop_is_blocked(member):
 def test_a_spare_does_not_take_a_tls_handshake_for_a_working_voter():
     """The only voter's file system is frozen, and every write fails."""
     assert line("frozen-sole-voter").startswith("unknown: server 10.77.0.1 completes TLS handshakes, but does not")
+
+
+@pytest.mark.parametrize(("seconds_apart", "expected"), [(0.001, 1), (10, 0)])
+def test_the_pongs_of_an_event_websocket_are_no_unanswered_request(seconds_apart, expected):
+    """In LXD 5.0.2, each pong is a TLS record of 32 bytes, like each of the three writes of a new dqlite client."""
+    ends = Endpoint("10.0.0.3", 43306), Endpoint("10.0.0.1", 8443)
+    connection, requests = ObservedConnection(Observations(), *ends, Activity(), Activity()), LeaderRequests()
+    connection.accepted = Place(1, 1)
+    connection.served.note(2, 2, 0)
+    places = (Place(int((1 + number * seconds_apart) * 1e9), 3 + number) for number in range(3))
+    requests.take_records(TlsRecord(connection, True, 32, place, True) for place in places)
+    assert len(requests.unanswered()) == expected
 
 
 def test_both_voters_with_frozen_file_systems_are_named():
