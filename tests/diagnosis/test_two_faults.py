@@ -261,6 +261,12 @@ def test_a_stopped_spare_is_not_among_the_servers_whose_return_restores_quorum()
     assert actions == ["bring back server fd77::1 or fd77::5"]
 
 
+def test_a_peer_that_stopped_earlier_does_not_clear_a_member_that_is_now_cut_off():
+    """At LXD's node3, seconds after a partition has isolated it. node2 has been down for 20 s, and node1 is sound."""
+    line = run("health", path("partitioned-after-refusals")).out
+    assert "check the link, the firewall and the listening address of server node3 first" in line
+
+
 def test_a_stopped_spare_does_not_hide_why_a_member_sees_no_leader():
     """At the stand-by fd77::7, which drops the packets for its port. The spare fd77::1 is stopped."""
     line = run("health", path("standby-drops-and-spare-down")).out
