@@ -1,7 +1,7 @@
 """Runs `health` at each member of real LXD and go-dqlite clusters with TLS, and judges every answer.
 
     python -m tests.soak.hosts dist/raft-dissect.pyz [--only SCENARIO] [--product lxd] [--jobs 4]
-    python -m tests.soak.hosts dist/raft-dissect.pyz --mixtures 1-30
+    python -m tests.soak.hosts dist/raft-dissect.pyz --mixtures 1-30 [--watched]
 
 Each command runs in its member's network namespace, and sees only that member's process. The exit code is 1 if an
 answer is false, misses what it must name or takes longer than 15 s with --probe, or if a scenario could not be set up.
@@ -30,8 +30,8 @@ from tests.soak.hosts.scenarios import SCENARIOS
 from tests.support.rig.build import built_go
 
 
-def _scenario(name: str) -> Scenario:
-    return mixture(int(name)) if name.isdecimal() else SCENARIOS[name]
+def _scenario(name: str, is_watched: bool = False) -> Scenario:
+    return mixture(int(name), is_watched=is_watched) if name.isdecimal() else SCENARIOS[name]
 
 
 def _seeds(text: str) -> list[str]:
@@ -39,17 +39,19 @@ def _seeds(text: str) -> list[str]:
     return [str(seed) for seed in range(int(first), int(last or first) + 1)]
 
 
-def _varied(name: str, variations: list[str]) -> Scenario:
+def _varied(name: str, variations: list[str], is_watched: bool) -> Scenario:
     """Vary a scenario's surroundings as those of a drill."""
-    scenario, seed = _scenario(name), int(name) if name.isdecimal() else crc32(name.encode())
+    scenario, seed = _scenario(name, is_watched), int(name) if name.isdecimal() else crc32(name.encode())
     plan = replace(draw(seed, scenario="none"), surroundings=scenario.surroundings, loaded=scenario.loaded)
     for variation, _ in map(VARIATIONS.get, variations):
         plan = variation(plan)
     return scenario._replace(surroundings=plan.surroundings, loaded=plan.loaded)
 
 
-def _play(name: str, product: str, program: list[str], folder: Path, variations: list[str]) -> list[Result]:
-    scenario = _varied(name, variations)
+def _play(
+    name: str, product: str, program: list[str], folder: Path, variations: list[str], is_watched: bool
+) -> list[Result]:
+    scenario = _varied(name, variations, is_watched)
     results = [Result("surroundings", "note", str(scenario.surroundings))]
     try:
         with formed(scenario, product, program, folder / f"{product}-{name}", results) as lab:
@@ -64,6 +66,7 @@ def main() -> int:
     parser.add_argument("program", type=Path, help="raft-dissect.pyz, or an installed raft-dissect")
     parser.add_argument("--only", action="append", choices=SCENARIOS, help="repeatable")
     parser.add_argument("--mixtures", type=_seeds, metavar="A-B", help="instead, draw several faults from each seed")
+    parser.add_argument("--watched", action="store_true", help="with --mixtures: begin to check before the faults")
     for name, (_, text) in VARIATIONS.items():
         parser.add_argument(f"--{name}", action="store_true", help=text)
     parser.add_argument("--product", action="append", choices=PRODUCTS, help="repeatable")
@@ -78,7 +81,7 @@ def main() -> int:
     # A worker of the default fork server would not import this package's `__main__`.
     with ProcessPoolExecutor(options.jobs, get_context("fork")) as pool:
         jobs = {
-            pool.submit(_play, name, product, program, folder, variations): f"{product} {name}"
+            pool.submit(_play, name, product, program, folder, variations, options.watched): f"{product} {name}"
             for name in options.mixtures or options.only or SCENARIOS
             for product in _scenario(name).products
             if product in (options.product or PRODUCTS)

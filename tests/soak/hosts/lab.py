@@ -31,6 +31,8 @@ HEALTHY, DEGRADED, NO_LEADER, UNKNOWN = 0, 10, 11, 12
 _LIMIT_SECONDS = 15
 _SETTLE_SECONDS = 12
 _NO_BLAME = "is (probably )?leader|follows|is a running spare|gets no response|entered term|cannot connect to"
+_SYMPTOMS = "could not connect|cannot connect|gets no response|requested votes"
+_MISSING = "is (down|gone|hung|unre|cut off)"
 
 
 class Scenario(NamedTuple):
@@ -150,6 +152,16 @@ class Lab:
             self.results.append(
                 Result(f"at {host}{'*' * (host in truth.faulty)} {check.option}", verdict, output, seconds)
             )
+
+    def judge_events(self, faulty: Collection[int]) -> None:
+        """Read the recordings of all checks as `events`, which also shows the verdicts that were later withdrawn."""
+        sound = any_of([member for member in self.members if member not in faulty])
+        blame = rf"^\S+ +(?:(?:warning|problem): Server {sound} (?!{_SYMPTOMS})|server {sound} (?:{_MISSING})).*"
+        for capture in sorted(self.folder.glob("*.pcapng")):
+            done = subprocess.run([*self.program, "events", str(capture)], capture_output=True, text=True, check=False)
+            found = re.search(blame, done.stdout, re.MULTILINE)
+            verdict = "ERROR" if done.returncode else "FALSE" if found else "ok"
+            self.results.append(Result(f"events of {capture.name}", verdict, found[0] if found else done.stderr))
 
     def expect_later(self, truth: Truth, hosts: Sequence[int] = ()) -> None:
         clock.sleep(_SETTLE_SECONDS)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import random
 import resource
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
@@ -21,7 +22,7 @@ from tests.soak.hosts.lab import DEGRADED, HEALTHY, NO_LEADER, PRODUCTS, Result,
 from tests.support.rig.network import EDGE
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from tests.drills.cluster import Answer
     from tests.soak.hosts.lab import Lab
@@ -32,6 +33,7 @@ _LATENCIES_MS = (None, None, 30, 100, 700)
 _PAUSE_SECONDS = (0, 1, 5, 20, 45)
 _ARRIVAL_SECONDS = (8, 15, 30, 70)
 _RECENT_SECONDS = 6
+_WATCH_SECONDS = 60
 _FEW_FILES = 16
 _REFERRAL = "run this command on|run `health` on a voter"
 """What a follower or a spare says if it cannot see the other members."""
@@ -168,20 +170,40 @@ def _expect(lab: Lab, kinds: dict[int, str], option: str) -> None:
     lab.judge(Truth(codes, faulty, elsewhere=elsewhere, excused=kinds), check)
 
 
-def _play(seed: int, steps: list[Step], lab: Lab) -> None:
-    chance, kinds = random.Random(f"victims {seed}"), {}
+def _inflict_all(steps: Iterable[Step], lab: Lab, chance: random.Random) -> dict[int, str]:
+    """Return the last thing that happened to each victim."""
+    kinds: dict[int, str] = {}
     for step in steps:
         clock.sleep(step.pause)
         host = _victim(lab, step, {host for host, kind in kinds.items() if kind not in _PASSING}, chance)
         lab.results.append(Result("step", "note", f"after {step.pause} s: {step.kind} at {host}; {_roles(lab)[1:]}"))
         _FAULTS[step.kind](lab, host)
         kinds[host] = step.kind
+    return kinds
+
+
+def _arrive(seed: int, steps: list[Step], lab: Lab) -> None:
+    chance = random.Random(f"victims {seed}")
+    kinds = _inflict_all(steps, lab, chance)
     clock.sleep(arrival := chance.choice(_ARRIVAL_SECONDS))
     lab.results.append(Result("step", "note", f"after {arrival} s: the operator arrives"))
     _expect(lab, kinds, chance.choice(("--probe", "--quiet")))
 
 
-def mixture(seed: int) -> Scenario:
+def _watch(seed: int, steps: list[Step], lab: Lab) -> None:
+    """Check three members from before the first fault. Neither their answers nor their events may blame a sound one."""
+    chance = random.Random(f"victims {seed}")
+    hosts = [lab.members[0], *chance.sample(lab.members[1:], 2)]
+    lab.restarting += hosts  # any of them may become a victim
+    with ThreadPoolExecutor(1) as pool:
+        check = pool.submit(lab.check, f"--for={_WATCH_SECONDS}", hosts)
+        clock.sleep(_RECENT_SECONDS)
+        kinds = _inflict_all((step._replace(pause=min(step.pause, _WATCH_SECONDS / 5)) for step in steps), lab, chance)
+    lab.judge(Truth((HEALTHY, DEGRADED, NO_LEADER), kinds, elsewhere=""), check.result())
+    lab.judge_events(kinds)
+
+
+def mixture(seed: int, *, is_watched: bool = False) -> Scenario:
     """Draw a cluster and what happens to it. One member at least stays sound."""
     chance = random.Random(f"mixture {seed}")
     members = chance.choice(_SIZES)
@@ -193,5 +215,5 @@ def mixture(seed: int) -> Scenario:
     surroundings = Surroundings(
         addressing=addressing, latency_ms=None if product == "lxd" else chance.choice(_LATENCIES_MS)
     )
-    play = partial(_play, seed, [steps[0]._replace(pause=0), *steps[1:]])
+    play = partial(_watch if is_watched else _arrive, seed, [steps[0]._replace(pause=0), *steps[1:]])
     return Scenario(play, members, (product,), surroundings, loaded=chance.random() < 0.5)
