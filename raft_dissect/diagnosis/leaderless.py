@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.quorum import possible_successors, quorum, shortages
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding, Step
-from raft_dissect.diagnosis.peers import describe
+from raft_dissect.diagnosis.peers import describe, own_side
 from raft_dissect.diagnosis.words import (
     SAFE_RESTART,
     bring_back,
@@ -170,7 +170,7 @@ def lost_quorums(facts: ClusterFacts) -> Iterator[Finding]:
                 describe(members.missing, is_ongoing=False),
                 context="The leader could not commit writes.",
             ),
-            advice=_advice(members, is_ongoing=False),
+            advice=_advice(facts, members, is_ongoing=False),
             servers=tuple(sorted((absence.server for absence in members.missing), key=str)),
             evidence=sorted(absence.place for absence in members.missing),
             ended=ended,
@@ -252,7 +252,7 @@ def _no_quorum(facts: ClusterFacts, interval: Leaderless, _: Leadership | None) 
     )
     names = tuple(sorted((absence.server for absence in members.missing), key=str))
     text = describe(members.missing, is_ongoing=is_ongoing)
-    advice = _advice(members, is_ongoing=is_ongoing)
+    advice = _advice(facts, members, is_ongoing=is_ongoing)
     if interval.ended_by == "capture_end" and not is_ongoing:
         advice = Advice("wait for the next election, because enough voters are back", advice.text.template)
     if not members.all_vote and len(names) > 1:
@@ -276,12 +276,14 @@ def outdated_roles(facts: ClusterFacts, members: Quorum) -> Step | None:
     return Step("the others may have new voters if this member lost contact first", action)
 
 
-def _advice(members: Quorum, *, is_ongoing: bool) -> Advice:
+def _advice(facts: ClusterFacts, members: Quorum, *, is_ongoing: bool) -> Advice:
     """Return the advice for a lost quorum."""
     kinds = {absence.kind for absence in members.missing}
     if kinds - {"gone"} == {"cut_off"}:
         return Advice("check the network between them: switches, routes, VPN and firewalls")
     names = sorted((absence.server for absence in members.missing), key=str)
+    if not is_ongoing and facts.vantage is not None and any(found.evidence == "isolated" for found in members.missing):
+        return Advice(f"check {own_side([facts.vantage])} first, then {servers(names)}")
     if not is_ongoing and kinds != {"down"} and names[1:]:
         return Advice(f"check what {servers(names)} have in common: a host, a storage system, or a network")
     if not is_ongoing and kinds != {"down"}:

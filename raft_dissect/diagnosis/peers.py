@@ -207,7 +207,7 @@ def _campaign(facts: ClusterFacts, asked: Election, last: Place, ended: Place | 
             f"no leader {'was' if ended else 'is'} visible {seen_from(facts)}",
             f"its vote requests to {peers} {'got' if ended else 'get'} no response",
         ),
-        advice=Advice(f"check {_own_side((asked.candidate,))} first, then {peers}"),
+        advice=Advice(f"check {own_side((asked.candidate,))} first, then {peers}"),
         servers=(asked.candidate, *asked.requests),
         evidence=(asked.place, last),
         ended=ended,
@@ -229,7 +229,7 @@ def _advice(facts: ClusterFacts, lost: _Lost, members: Quorum, observers: Sequen
     # A peer that stopped earlier does not show that the observer's link still works.
     may_be_own = any(found.evidence == "isolated" and "process_hung" not in found.causes for found in lost.missing)
     if lost.blocked or may_be_own or all(absence.kind in ("unresponsive", "cut_off") for absence in lost.missing):
-        return Advice(f"check {_own_side(observers)} first, then {servers(sorted(lost.suspects, key=str))}", elsewhere)
+        return Advice(f"check {own_side(observers)} first, then {servers(sorted(lost.suspects, key=str))}", elsewhere)
     voters = [absence for absence in lost.missing if absence.server not in members.others]
     members = members._replace(missing=tuple(voters or lost.missing))
     if unreached := quorum_out_of_reach(facts, members):
@@ -362,7 +362,7 @@ def _lost_peers(facts: ClusterFacts, lost: _Lost, summary: str, ended: Place | N
     observers = _observers(facts, names)
     advice = Advice(f"check what {servers(names)} have in common: a host, a storage system, or a network")
     if lost.blocked or any(absence.evidence == "isolated" for absence in missing):
-        advice = Advice(f"check {_own_side(observers)} first, then {servers(names)}")
+        advice = Advice(f"check {own_side(observers)} first, then {servers(names)}")
     description = Description(summary, lost.text(is_ongoing=not ended), context)
     places = sorted(absence.place for absence in missing)
     finding = Finding.of("warning", "peers_down", description, advice, (*observers, *names), places, ended)
@@ -377,7 +377,8 @@ def _may_last(facts: ClusterFacts, names: Sequence[ServerName], ended: Place) ->
     return not is_led and (latest is None or not (latest.ended or latest.back))
 
 
-def _own_side(observers: Sequence[ServerName]) -> str:
+def own_side(observers: Sequence[ServerName]) -> str:
+    """Name what to check while the observers are suspects themselves."""
     return f"the link, the firewall and the listening address of {servers(observers)}" if observers else "the network"
 
 

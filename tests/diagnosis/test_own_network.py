@@ -423,3 +423,10 @@ def test_earlier_attempts_that_never_left_the_host_show_no_firewall_at_the_peer(
     found = line("outbound-drops.long-check")
     assert "cannot connect to servers 10.77.0.2 and 10.77.0.1, because the firewall on its host" in found
     assert "behind a firewall" not in found
+
+
+def test_the_followers_of_a_leader_without_a_carrier_neither_lag_nor_share_a_fault():
+    """The leader, 10.77.0.3, loses its link for 15 s. Its timers are so slow that it stays leader."""
+    found = run("events", str(TEST_DATA / "services/own-link-lost.slow-timers.pcapng.xz")).out
+    assert "The leader could not commit writes. Check the link, the firewall and the listening address" in found
+    assert [words for words in ("behind", "in common") if words in found] == []

@@ -39,9 +39,11 @@ _NOISE = 0.05
 
 def backlogs(facts: ClusterFacts, evidence: Evidence) -> tuple[Backlog, ...]:
     """Return the backlogs of the running followers, measured from acknowledgements or estimated from TLS traffic."""
-    # A follower whose address leads elsewhere is not slow: the entries do not reach it.
+    # A follower whose address leads elsewhere, or to which its leader cannot send, is not slow.
     ongoing = (found for found in facts.rebindings if not found.is_over)
     missing = facts.still_missing | {found.server for found in ongoing if found.is_proven or found.new_host}
+    leading = (view for view in facts.hosts if facts.leaders and view.server == facts.leaders[-1].leader)
+    missing |= {name for view in leading for name in (*view.unreachable, *view.attempts.unsent)}
     found = (*(backlog for backlog in facts.backlogs if not _follows_returns(backlog, facts)), *_acknowledged(facts))
     known = missing | {backlog.follower for backlog in found}
     transfers = {backlog.follower: backlog for backlog in _transfers(facts, evidence) if backlog.follower not in known}
