@@ -125,7 +125,8 @@ class _Server:
             if (gap := self._raft.gap_at(first.time_ns)) is None:
                 continue
             idle = self._delivery.working.gap_at(first.time_ns + self._timing.new_request_ns)
-            asked = self._unanswered(evidence.raft_to(self._name), gap) if self._may_be_asked(gap) else None
+            asked = self._unanswered(evidence.raft_to(self._name), gap)
+            asked = asked if asked and self._may_be_asked(gap) else None
             # If the server still serves clients, only a new leader proves that its Raft thread hung, rather than that
             # the link failed.
             if asked is not None and (
@@ -142,9 +143,9 @@ class _Server:
     def _may_be_asked(self, gap: SilentPeriod) -> bool:
         """Whether a former leader may have been sent more than late responses, as a slow disk produces them."""
         facts, first, last = self._facts, gap.since or Place(0, 0), gap.until or self._end
-        has_rival = any(found.leader != self._name and found.last > first for found in facts.leaders)
-        rounds = between(facts.elections, first, last)
-        return facts.estimated or has_rival or any(self._name in found.requests for found in rounds)
+        if facts.estimated or any(self._name in found.requests for found in between(facts.elections, first, last)):
+            return True
+        return any(found.leader != self._name and first < found.last and found.first <= last for found in facts.leaders)
 
     def _unanswered_client(self, idle: SilentPeriod) -> Place | None:
         asked = self._unanswered(self._evidence.at_port(self._name, "sent"), idle)
