@@ -486,3 +486,10 @@ def test_a_slow_disk_stays_reported_while_no_leader_sends_entries():
     """Each write of 10.77.0.1 is delayed by 0.9 s. It has written nothing in the last 15 s."""
     findings = analyze(TEST_DATA / "services/leader-link-flaps.follower.pcapng.xz").findings
     assert any(found.summary.endswith("had a slow disk") and found.ended for found in findings)
+
+
+def test_a_follower_whose_packets_for_a_flapping_leader_are_flooded_is_not_cut_off():
+    """At the stand-by 10.77.0.4. The switch floods what 10.77.0.3 sends while the leader's link is down."""
+    found = run("events", str(TEST_DATA / "services/leader-link-flaps.overheard.pcapng.xz")).out
+    assert "server 10.77.0.5 is leader" in found
+    assert "10.77.0.3 is cut off" not in found

@@ -84,6 +84,10 @@ def _without_leader(
     ends, until = {fault.sender, fault.receiver}, fault.ended or evidence.end
     before, after = _leader_until(facts, fault.place), _leader_until(facts, until)
     leads = after is not None and until.time_ns - after.last.time_ns <= evidence.timing.following_ns
+    # A switch floods the packets for a host whose link is down, but not those that it gets while the link is up.
+    is_overheard = facts.vantage is not None and facts.vantage not in ends
+    if is_overheard and after is not None and after.leader == fault.receiver:
+        return None
     if after is not None and leads and after.leader in ends:
         # A leader that has lost all its followers keeps sending until it steps down, after two election timeouts.
         # What it does once the link has recovered says nothing about its other links before that.
@@ -99,8 +103,6 @@ def _without_leader(
         if hub is None and before.leader == facts.vantage and before.last < fault.place:
             return None  # it had stopped sending on all its links, which one blocked link does not explain
         return (ends - {before.leader}).pop() if _kept_its_quorum(before, fault, evidence) else before.leader
-    # A switch floods the packets for a host whose link is down, but not those that it gets while the link is up.
-    is_overheard = facts.vantage is not None and facts.vantage not in ends
     return None if hub in (None, facts.vantage) or leads or is_overheard else (ends - {hub}).pop()
 
 
