@@ -226,15 +226,16 @@ def _advice(facts: ClusterFacts, lost: _Lost, members: Quorum, observers: Sequen
     if lost.missing and all(absence.is_refused_on_path for absence in lost.missing):
         action, unreached = for_router_resets(lost.names), quorum_out_of_reach(facts, members)
         return Advice(f"{action}; {no_recovery(unreached)}" if unreached else action)
-    # A peer that stopped earlier does not show that the observer's link still works.
-    may_be_own = any(found.evidence == "isolated" and "process_hung" not in found.causes for found in lost.missing)
-    if lost.blocked or may_be_own or all(absence.kind in ("unresponsive", "cut_off") for absence in lost.missing):
-        return Advice(f"check {own_side(observers)} first, then {servers(sorted(lost.suspects, key=str))}", elsewhere)
+    own_first = Advice(f"check {own_side(observers)} first, then {servers(sorted(lost.suspects, key=str))}", elsewhere)
+    if lost.blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in lost.missing):
+        return own_first
     voters = [absence for absence in lost.missing if absence.server not in members.others]
     members = members._replace(missing=tuple(voters or lost.missing))
     if unreached := quorum_out_of_reach(facts, members):
         return Advice(for_unreached_quorum(unreached))
-    return Advice(bring_back(members))
+    # A peer that stopped earlier does not show that the observer's link still works.
+    may_be_own = any(found.evidence == "isolated" and "process_hung" not in found.causes for found in lost.missing)
+    return own_first if may_be_own else Advice(bring_back(members))
 
 
 def past_silences(facts: ClusterFacts) -> Iterator[Finding]:

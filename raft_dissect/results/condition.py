@@ -189,7 +189,11 @@ def _writes_succeed(facts: ClusterFacts, lasting: Sequence[Finding], *, has_quor
     looping = {part.servers[0] for part in parts if part.kind == "restart_loop" and not part.ended}
     if facts.current_leader is not None and facts.current_leader.leader in looping:
         return None  # an only voter commits between its exits
-    return True if has_quorum and not any(gap.last > write for gap in facts.leaderless) else None
+    outages = [
+        *(gap.last for gap in facts.leaderless),
+        *(last for view in facts.hosts for _, last in view.link_outages),
+    ]
+    return True if has_quorum and not any(last > write for last in outages) else None
 
 
 def _confirmed(facts: ClusterFacts, ports: Collection[int]) -> ClusterFacts:

@@ -493,3 +493,9 @@ def test_a_follower_whose_packets_for_a_flapping_leader_are_flooded_is_not_cut_o
     found = run("events", str(TEST_DATA / "services/leader-link-flaps.overheard.pcapng.xz")).out
     assert "server 10.77.0.5 is leader" in found
     assert "10.77.0.3 is cut off" not in found
+
+
+def test_the_warning_against_a_recovery_stays_while_the_observer_is_a_suspect():
+    """Two of the three voters do not acknowledge the stand-by's packets."""
+    findings = analyze(TEST_DATA / "services/leader-link-flaps.overheard.pcapng.xz").findings
+    assert ["force no recovery" in found.advice for found in findings if found.kind == "peers_down"] == [True]

@@ -297,6 +297,7 @@ def test_a_bystander_does_not_keep_reporting_neighbour_requests_that_have_stoppe
     (finding,) = (finding for finding in report.findings if finding.severity != "note")
     assert (finding.ended is not None, finding.may_continue) == (True, True)
     assert conditions(report)[0].state == "unknown"
+    assert [absence.kind for absence in report.clusters[0].absences] == ["cut_off"]
 
 
 def test_an_address_that_was_missing_during_the_check_is_not_taken_for_a_network_fault():
@@ -430,3 +431,8 @@ def test_the_followers_of_a_leader_without_a_carrier_neither_lag_nor_share_a_fau
     found = run("events", str(TEST_DATA / "services/own-link-lost.slow-timers.pcapng.xz")).out
     assert "The leader could not commit writes. Check the link, the firewall and the listening address" in found
     assert [words for words in ("behind", "in common") if words in found] == []
+
+
+def test_a_write_from_before_the_own_link_failed_does_not_show_that_writes_succeed():
+    (record,) = run("health", "--json", str(TEST_DATA / "services/own-link-flaps.slow-timers.pcapng.xz")).records
+    assert record["writes_succeed"] is None

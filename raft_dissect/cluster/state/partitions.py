@@ -86,8 +86,8 @@ def _without_leader(
     leads = after is not None and until.time_ns - after.last.time_ns <= evidence.timing.following_ns
     # A switch floods the packets for a host whose link is down, but not those that it gets while the link is up.
     is_overheard = facts.vantage is not None and facts.vantage not in ends
-    if is_overheard and after is not None and after.leader == fault.receiver:
-        return None
+    if is_overheard and after is not None and after.leader == fault.receiver and not fault.is_unsent:
+        return None  # neighbour requests, in contrast, are broadcast whichever end is at fault
     if after is not None and leads and after.leader in ends:
         # A leader that has lost all its followers keeps sending until it steps down, after two election timeouts.
         # What it does once the link has recovered says nothing about its other links before that.
