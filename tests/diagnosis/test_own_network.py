@@ -5,6 +5,7 @@ import pytest
 from raft_dissect.api import analyze
 from raft_dissect.commands.referral import referred_to_leader
 from raft_dissect.results.condition import conditions
+from tests.support.build import rewriting
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
@@ -424,6 +425,14 @@ def test_earlier_attempts_that_never_left_the_host_show_no_firewall_at_the_peer(
     found = line("outbound-drops.long-check")
     assert "cannot connect to servers 10.77.0.2 and 10.77.0.1, because the firewall on its host" in found
     assert "behind a firewall" not in found
+
+
+def test_a_blocked_connection_to_another_host_explains_no_timeout_of_a_peer(tmp_path):
+    """The same capture, as if the socket that cannot send led to a host outside the cluster."""
+    blocks = rewriting.read(TEST_DATA / "services/outbound-drops.long-check.pcapng.xz")
+    edited = [block._replace(body=block.body.replace(b'"unsent":["10.77.', b'"unsent":["10.99.')) for block in blocks]
+    assert edited != blocks
+    assert "to servers 10.77.0.2" not in run("health", str(rewriting.write(edited, tmp_path / "other.pcapng"))).out
 
 
 def test_the_followers_of_a_leader_without_a_carrier_neither_lag_nor_share_a_fault():

@@ -206,16 +206,28 @@ def _dropped_locally(view: HostView, facts: ClusterFacts, evidence: Evidence) ->
         return ()
     # Clients soon abandon an attempt to connect, so one inspection may find none.
     unsent = {split(address) for process in view.recent_processes[-2:] for address in process.unsent}
-    # A follower soon stops dialling all but its leader. Its earlier attempts met the same rule if no packet shows them.
-    timeouts = (lost for lost in facts.unreached if (lost.sender, lost.kind, lost.ended) == (own, "unanswered", None))
-    earlier = {lost.receiver for lost in timeouts if unsent and not lost.captured and would_show(lost, evidence)}
-    return tuple(
+    stuck = {
         name
         for name, member in facts.listed
-        if name in earlier or any((canonical(host), split(member.address)[1]) in unsent for host in member.hosts)
+        if name != own and any((canonical(host), split(member.address)[1]) in unsent for host in member.hosts)
+    }
+    return tuple(
+        name
+        for name, _ in facts.listed
+        if name in stuck or (stuck and _never_left(own, name, facts, evidence))
         if name not in (own, *view.missing_routes.peers, *view.misled, *dict(view.slow_peers))
         if not (view.responds(name) or _was_reached(name, own, evidence))
     )
+
+
+def _never_left(own: ServerName, peer: ServerName, facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether attempts to connect timed out without any packet. A follower soon stops dialling all but its leader.
+
+    A SYN that waits for a neighbour reply leaves no packet either.
+    """
+    failures = [lost for lost in facts.unreached if lost[:2] == (own, peer) and lost.ended is None]
+    is_uncaptured = all(lost.kind == "unanswered" and not lost.captured for lost in failures)
+    return is_uncaptured and any(would_show(lost, evidence) for lost in failures)
 
 
 def _with_ended_drops(
