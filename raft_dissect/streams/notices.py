@@ -39,6 +39,8 @@ _MAX_ASKED = 1000
 """Maximum tracked pairs of requester and target. A network scan creates many."""
 _REPEATED_NS = range(900_000_000, 5_000_000_001)
 """The time until an unanswered request is repeated. An earlier one shows that the host has flushed its entry."""
+_IN_ROUND_NS = 2_500_000_000
+"""The requests of one round are closer than this. Lone ones were answered, and a flapping link flushed the entry."""
 _COPY_NS, _MERGED_COPY_NS = 100_000_000, 500_000_000
 """Identical requests within this time are one request captured at several points, such as the ports of a bridge.
 
@@ -61,6 +63,8 @@ class _Resolution(NamedTuple):
     times: int
     last_seen_ns: int = 0
     """When the target had last been seen, as of the latest request; 0 if never."""
+    has_round: bool = False
+    """Whether two of the requests belong to one round."""
 
 
 def _is_copy(first: Place, second: Place) -> bool:
@@ -203,11 +207,13 @@ class Notices:
             resolution = _Resolution(place, place, 0)
         before_ns = resolution.last_seen_ns
         last_seen_ns = max(self._last_seen_ns(address) or 0, self._last_request_ns.get(target, 0))
-        self._resolutions[key] = resolution = _Resolution(resolution.first, place, resolution.times + 1, last_seen_ns)
+        has_round = resolution.has_round or 0 < place.time_ns - resolution.last.time_ns < _IN_ROUND_NS
+        resolution = _Resolution(resolution.first, place, resolution.times + 1, last_seen_ns, has_round)
+        self._resolutions[key] = resolution
         self._last_request_ns[requester] = place.time_ns
         trim(self._resolutions, _MAX_ASKED)
         trim(self._last_request_ns, _MAX_ASKED)
-        if resolution.times >= _UNANSWERED_REQUESTS:
+        if has_round and resolution.times >= _UNANSWERED_REQUESTS:
             self._observed.hardware.note_unanswered(requester, target, place.time_ns)
             times = resolution.first, place, resolution.times
             self._events.append(

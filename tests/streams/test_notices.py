@@ -72,6 +72,11 @@ def test_three_unanswered_requests_mean_unresolved(request_: bytes, asker: str, 
     assert emitted([request_] * 4) == [("unresolved", host, asker, 1, 3, 3), ("unresolved", host, asker, 1, 4, 4)]
 
 
+def test_requests_that_are_not_repeated_a_second_later_were_answered() -> None:
+    """A host flushes its neighbours whenever its carrier is lost. A third host sees none of the replies."""
+    assert emitted([ASKED] * 5, step_ns=4 * SECOND) == []
+
+
 def probe_syn(source: str, destination: str) -> bytes:
     """Like `syn`, with the maximum segment size of `health --probe`."""
     segment = tcp(Address(source, 40000), Address(destination, 9001), 1, 0, SYN, b"", options=b"\x02\x04\x02\x65")
