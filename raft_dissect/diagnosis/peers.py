@@ -426,5 +426,5 @@ def _clause(names: Sequence[ServerName], state: str, *, is_ongoing: bool) -> str
     if state == "acknowledgement":
         return f"packets to {servers(names)} {'are' if is_ongoing else 'were'} not acknowledged"
     if state == "response":
-        return f"{servers(names)} {('does', 'do')[is_plural] if is_ongoing else 'did'} not respond"
+        return f"no response {'comes' if is_ongoing else 'came'} from {servers(names)}"
     return f"{servers(names)} {(('is', 'are') if is_ongoing else ('was', 'were'))[is_plural]} {state}"
