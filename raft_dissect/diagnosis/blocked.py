@@ -210,7 +210,8 @@ def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
     is_translated = kind == "rejected" and not any(map(facts.server, senders))
     source = listed([*map(reference, senders)]) if is_translated else servers(senders)
     link, span = f"from {source} to {server(receiver)}", _latest_span(facts, faults)
-    name, text, advice = _DESCRIBED[kind](proving, link, span)
+    describe = _intermittent if any(fault.is_intermittent for fault in proving) else _DESCRIBED[kind]
+    name, text, advice = describe(proving, link, span)
     if receiver == facts.vantage and all(fault.is_unsent for fault in proving):  # the requests do arrive
         advice = Advice(f"check whether {server(receiver)} drops ARP or ICMPv6")
     return Finding.of(
@@ -245,13 +246,15 @@ def _rejected(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str,
     return "firewall", text, _open_the_port(faults)
 
 
+def _intermittent(_: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:
+    text = Description(
+        f"the link {link} {span.verb('failed', 'has failed')} intermittently {span.text}",
+        f"it {span.verb('delivered', 'delivers')} packets in between",
+    )
+    return "partition", text, Advice("check both hosts for a flapping link, and the network between them")
+
+
 def _filtered(faults: Sequence[LinkFault], link: str, span: _Span) -> tuple[str, Description, Advice]:
-    if all(fault.is_intermittent for fault in faults):
-        text = Description(
-            f"connection attempts {link} {span.verb('failed', 'have failed')} intermittently {span.text}",
-            f"no packet {span.verb('came', 'comes')} from its host while they {span.verb('failed', 'fail')}",
-        )
-        return "partition", text, Advice("check both hosts for a flapping link, and the network between them")
     is_proven = any(fault.proves_firewall for fault in faults)
     cause = "a firewall" if is_proven else "a firewall or a partition"
     summary = (

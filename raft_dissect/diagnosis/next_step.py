@@ -426,7 +426,15 @@ def _about_absence(facts: ClusterFacts, absence: Absence, findings: Sequence[Fin
         if KINDS[finding.kind].describes_absence and absence.server in finding.servers:
             return Step(finding.summary, finding.action)
     remedies = (_remedy(facts, finding) for finding in findings if absence.server in finding.servers[:1])
-    return _about(absence.server, next(filter(None, remedies), _for_absence(facts, absence)))
+    remedy = next(filter(None, remedies), None) or _flapping(facts, absence)
+    return _about(absence.server, remedy or _for_absence(facts, absence))
+
+
+def _flapping(facts: ClusterFacts, absence: Absence) -> Step | None:
+    links = (fault for fault in facts.link_faults if fault.receiver == absence.server and not fault.ended)
+    if absence.kind in ("cut_off", "unresponsive") and any(fault.is_intermittent for fault in links):
+        return Step("is reached only intermittently", "check whether its link flaps, then the path to it")
+    return None
 
 
 def _for_absence(facts: ClusterFacts, absence: Absence) -> Step:

@@ -73,6 +73,7 @@ EvidenceKind = Literal[
     "lost_request",
     "lost_response",
     "interrupted",
+    "unsteady",
     "unsent",
     "led",
     "leaderless",
@@ -93,6 +94,7 @@ EvidenceKind = Literal[
   which neither the capture nor its peer has received.
 - `interrupted`: a connection that seemed idle for seconds was losing packets. The client's host ignored a keep-alive,
   or its next packet showed that it had data to retransmit.
+- `unsteady`: a connection worked in both directions, but at another time it lost a keep-alive or a small segment.
 - `unsent`: the traced client wrote data that no packet carried, although its connection was captured before.
 - `led`, `leaderless`: the server answered dqlite's `Leader` request with a leader, or without one.
 """

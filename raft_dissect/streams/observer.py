@@ -13,6 +13,7 @@ from raft_dissect.streams.segments import ACK, FIN, RST, SYN
 from raft_dissect.streams.tls_handshakes import ALERT, HANDSHAKE, Handshake
 from raft_dissect.streams.tls_records import RecordFollower, next_record, starts_record
 from raft_dissect.util.addresses import port_number
+from raft_dissect.values import Place
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from raft_dissect.observed.observations import Connections, EvidenceKind
     from raft_dissect.streams.directions import Direction
     from raft_dissect.streams.segments import Segment
-    from raft_dissect.values import Place, Stream
+    from raft_dissect.values import Stream
 
 _DQLITE_HANDSHAKE = (1).to_bytes(8, "little")
 _MANY_SEGMENTS = 20
@@ -83,8 +84,12 @@ class Observer:
         by_client = direction.activity is observed.sent
         if not segment.length and (lost := observed.note_idle_ack(by_client, place, idle_ns)) is not None:
             self._route(observed).mark("interrupted", lost)
+            if exchanged_ns := min(observed.sent.last_ns, observed.served.last_ns):
+                self._route(observed).mark("unsteady", Place(exchanged_ns, 0))
         if by_client and _is_retransmitting(direction, segment):
             self._route(observed).mark("interrupted", place)
+            if observed.accepted is not None and observed.served.last_ns and 0 < segment.length < _LARGE_BYTES:
+                self._route(observed).mark("unsteady", observed.accepted)
 
     def bare_reset(self, direction: Direction, place: Place) -> None:
         """Record a RST without ACK that follows an earlier one, even on a closed connection.

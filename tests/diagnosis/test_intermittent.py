@@ -473,7 +473,7 @@ def test_one_pause_of_the_leader_in_a_short_check_is_not_taken_for_slow_timers()
 def test_a_leader_whose_link_flaps_has_no_firewall_and_its_other_follower_is_not_blamed():
     """At the follower 10.77.0.1. The link of 10.77.0.3 is down for 4 s of every 6 s, and both followers campaign."""
     found = run("health", str(TEST_DATA / "services/leader-link-flaps.follower.pcapng.xz")).out
-    assert "to server 10.77.0.3 have failed intermittently" in found
+    assert "to server 10.77.0.3 has failed intermittently" in found
     assert [words for words in ("firewall", "10.77.0.2") if words in found] == []
 
 

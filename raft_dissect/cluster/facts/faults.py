@@ -133,7 +133,7 @@ class LinkFault(NamedTuple):
     may_be_overflow: bool = False
     """Whether the receiver's process may have hung long ago, so that its full listen backlog drops the attempts."""
     is_intermittent: bool = False
-    """Whether the receiver accepted a connection meanwhile, and its host then sent nothing while attempts failed."""
+    """Whether the link worked in between, for the same traffic. It is then neither selective, `mtu` nor `forgotten`."""
 
     @property
     def proves_firewall(self) -> bool:

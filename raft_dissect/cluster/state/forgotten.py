@@ -17,14 +17,17 @@ def with_forgotten(
     faults: Sequence[LinkFault], failures: Sequence[Unreached], evidence: Evidence
 ) -> tuple[LinkFault, ...]:
     """Return the link faults, with both directions marked `forgotten` if a link provably lost its connection state."""
-    proven = [failure for failure in failures if faults and _is_bypassed(failure, evidence)]
+    steady = [fault for fault in faults if not fault.is_intermittent]
+    proven = [failure for failure in failures if steady and _is_bypassed(failure, evidence)]
     return tuple(
-        fault._replace(kind="forgotten")
-        if (fault.kind in ("blocked", "mtu") and any(_belongs_to(failure, fault) for failure in proven))
-        or any(_are_selective_both_ways(fault, other) for other in faults)
-        else fault
+        fault._replace(kind="forgotten") if fault in steady and _is_forgotten(fault, steady, proven) else fault
         for fault in faults
     )
+
+
+def _is_forgotten(fault: LinkFault, others: Sequence[LinkFault], bypassed: Sequence[Unreached]) -> bool:
+    is_bypassed = fault.kind in ("blocked", "mtu") and any(_belongs_to(failure, fault) for failure in bypassed)
+    return is_bypassed or any(_are_selective_both_ways(fault, other) for other in others)
 
 
 def _is_bypassed(failure: Unreached, evidence: Evidence) -> bool:

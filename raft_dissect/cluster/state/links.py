@@ -12,6 +12,7 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.facts import LinkFault
 from raft_dissect.cluster.state.forgotten import with_forgotten
 from raft_dissect.cluster.state.hosts import lacks_address
+from raft_dissect.cluster.state.intermittent import is_intermittent
 from raft_dissect.cluster.state.losses import is_lossy, lossy_links
 from raft_dissect.cluster.state.outages import (
     SUSTAINED_NS,
@@ -27,7 +28,6 @@ from raft_dissect.cluster.state.outages import (
     proof_of_delivery,
 )
 from raft_dissect.cluster.state.overheard import until_overheard
-from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -65,7 +65,7 @@ def _passes_probes(fault: LinkFault, facts: ClusterFacts) -> bool:
     since_ns = fault.place.time_ns + thresholds.HANDSHAKE_NS
     views = (view for view in facts.hosts if view.server in fault[:2] and view.place.time_ns >= since_ns)
     is_answered = any(view.responds(end) for view in views for end in fault[:2] if end != view.server)
-    return is_answered and fault.ended is None and fault.kind != "loss"
+    return is_answered and fault.ended is None and fault.kind != "loss" and not fault.is_intermittent
 
 
 def _is_unrouted(outage: Outage, facts: ClusterFacts, view: HostView) -> bool:
@@ -100,7 +100,11 @@ def _blocked_links(
             and not _is_random_loss(outage, losses, facts, evidence)
         ):
             fault = _fault(outage, _kind(outage, evidence), evidence)
-            yield fault._replace(may_be_overflow=_may_be_overflow(outage, found, evidence))
+            if is_intermittent(outage, found, evidence):
+                kind = "blocked" if fault.kind == "mtu" else fault.kind
+                yield fault._replace(kind=kind, is_intermittent=True, is_selective=False)
+            else:
+                yield fault._replace(may_be_overflow=_may_be_overflow(outage, found, evidence))
 
 
 def _is_blocked(outage: Outage, others: Sequence[Outage], evidence: Evidence) -> bool:
@@ -157,19 +161,7 @@ def _fault(outage: Outage, kind: LinkFaultKind, evidence: Evidence) -> LinkFault
         is_selective=_is_selective(outage, evidence),
         is_unsent=all(lost.kind in ("unresolved", "unreachable") and not lost.by for lost in outage.failures),
         is_size_unknown=is_size_unknown(outage.failures),
-        is_intermittent=_is_intermittent(outage, evidence),
     )
-
-
-def _is_intermittent(outage: Outage, evidence: Evidence) -> bool:
-    """Whether the latest connection attempts met a silent host, although an earlier one in the outage was accepted."""
-    if not (connects := outage.of_kind("unanswered")):
-        return False
-    latest = Outage(outage.sender, outage.receiver, connects[-1:], None)
-    first_ns, accepted = latest.first.time_ns, evidence.at_port(outage.receiver, "accepted", outage.sender)
-    meanwhile = first_ns + thresholds.IN_FLIGHT_NS, max(latest.last_failure_ns(evidence.end), first_ns + SECOND_NS)
-    has_worked = accepted.within(outage.first.time_ns + thresholds.TOGETHER_NS, first_ns) is not None
-    return has_worked and not evidence.packets(outage.receiver).within(*meanwhile)
 
 
 def _may_be_overflow(outage: Outage, others: Sequence[Outage], evidence: Evidence) -> bool:
