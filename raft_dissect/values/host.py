@@ -392,6 +392,11 @@ class HostFacts(NamedTuple):
     """Whether the kernel has disabled the IPv6 address of `own`, because another host claimed it."""
 
     @property
+    def is_cut_off(self) -> bool:
+        """Whether the host has no route, or no carrier, to any other member."""
+        return 0 < len(self.unrouted) >= len(self.members) - 1
+
+    @property
     def has_default_timers(self) -> bool:
         """Whether the log shows LXD or Incus, neither of which has a setting for Raft's timers."""
         return self.log_idle_seconds is not None
@@ -478,7 +483,7 @@ class Inspection(NamedTuple):
 def _was_cut_off(before: HostFacts, after: HostFacts) -> bool:
     """Whether a host had no link to any member at one of two inspections, or lost its carrier in between."""
     has_lost_carrier = before.counters and after.counters and after.counters.since(before.counters).carrier_losses
-    return bool(has_lost_carrier) or any(0 < len(found.unrouted) >= len(found.members) - 1 for found in (before, after))
+    return bool(has_lost_carrier) or before.is_cut_off or after.is_cut_off
 
 
 def _stalled(before: HostFacts, after: HostFacts) -> list[str]:

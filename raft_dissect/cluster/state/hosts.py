@@ -220,8 +220,7 @@ def is_confined(facts: ClusterFacts, view: HostView) -> bool:
 def is_unreachable(facts: ClusterFacts, view: HostView) -> bool:
     """Whether a fault at this host keeps its peers' responses away. Raft responds on the peer's connection."""
     is_deaf = view.facts.process is not None and (not view.accepts_connections or is_confined(facts, view))
-    is_cut_off = 0 < len(view.unrouted) >= len(facts.listed) - 1
-    is_cut_off = is_cut_off or (bool(view.attempts.intercepted) and not has_leader(facts, view))
+    is_cut_off = view.facts.is_cut_off or (bool(view.attempts.intercepted) and not has_leader(facts, view))
     return is_deaf or is_cut_off or lacks_address(facts, view) or is_uncontacted(facts, view) or is_blocked(facts, view)
 
 
