@@ -431,8 +431,8 @@ def _about_absence(facts: ClusterFacts, absence: Absence, findings: Sequence[Fin
 
 
 def _flapping(facts: ClusterFacts, absence: Absence) -> Step | None:
-    links = (fault for fault in facts.link_faults if fault.receiver == absence.server and not fault.ended)
-    if absence.kind in ("cut_off", "unresponsive") and any(fault.is_intermittent for fault in links):
+    links = [fault for fault in facts.link_faults if fault.receiver == absence.server and not fault.ended]
+    if absence.kind in ("cut_off", "unresponsive") and links and all(fault.is_intermittent for fault in links):
         return Step("is reached only intermittently", "check whether its link flaps, then the path to it")
     return None
 
