@@ -26,6 +26,8 @@ LOSSY_STALL_NS = 15 * SECOND_NS
 """Random loss can stall a connection for this long. At 25 % loss, six retransmissions in a row are sometimes lost."""
 VANISHED_NS = 17 * SECOND_NS
 """A host with open connections sends a packet at least this often, because Go's TCP keep-alive period is 15 s."""
+USER_TIMEOUT_NS = 30 * SECOND_NS
+"""go-dqlite closes a connection whose data has been unacknowledged for this long."""
 ROLES_NS = 30 * SECOND_NS
 """go-dqlite reads the member list and checks its spares this often, which reveals their role."""
 NEIGHBOUR_NS = 60 * SECOND_NS

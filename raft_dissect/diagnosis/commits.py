@@ -70,6 +70,8 @@ def _responds(name: ServerName, stall: CommitStall, facts: ClusterFacts, evidenc
         return False
     if facts.absences_of(name, stall.begun, stall.last) or not (facts.sees_tcp or facts.vantage == stall.leader):
         return False
+    if any(view.server == stall.leader and name in view.attempts.unsent for view in facts.hosts):
+        return False  # the entry never left the leader's host, so the follower's messages are vote requests
     return evidence.raft_from(name, stall.leader).within(stall.place.time_ns, stall.last.time_ns) is not None
 
 

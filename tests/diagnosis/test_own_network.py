@@ -445,3 +445,17 @@ def test_the_followers_of_a_leader_without_a_carrier_neither_lag_nor_share_a_fau
 def test_a_write_from_before_the_own_link_failed_does_not_show_that_writes_succeed():
     (record,) = run("health", "--json", str(TEST_DATA / "services/own-link-flaps.slow-timers.pcapng.xz")).records
     assert record["writes_succeed"] is None
+
+
+def test_a_leader_whose_own_firewall_drops_its_heartbeats_blames_no_follower():
+    """fd77::5 drops what it sends to the cluster's port. With slow timers it stays leader for 20 s."""
+    capture = str(TEST_DATA / "services/outbound-drops.slow-leader.pcapng.xz")
+    warnings = [found for found in run("events", capture).out.splitlines() if " warning: " in found]
+    assert ["Server fd77::5 cannot connect" in found for found in warnings] == [True]
+    assert "resolved" not in run("events", capture).out
+    assert [words for words in ("unresponsive", "disk") if words in line("outbound-drops.slow-leader")] == []
+
+
+def test_a_former_leader_whose_connection_ignored_keep_alives_is_not_hung():
+    """The same cluster, at the next leader. Its first request comes 20 s after the connection of fd77::5 died."""
+    assert "server fd77::5 is unresponsive" in line("outbound-drops.new-leader")

@@ -67,7 +67,7 @@ class Delivery:
             return episode.observing("host answered", *outcomes)
         is_delivered = is_stalled or (self._receives(begun, ended) and not self._may_be_in_backoff(begun, until))
         is_delivered = is_delivered and not self._has_responded(begun, until)
-        is_delivered = is_delivered and not evidence.was_interrupted(self._name, begun.time_ns, until.time_ns)
+        is_delivered = is_delivered and not self._has_dead_connection(begun, until)
         is_due = is_delivered and not is_starting and not self._may_have_backlog(begun, until)
         return episode.observing("host answered", "link answered") if is_due else episode.observing("host answered")
 
@@ -99,6 +99,12 @@ class Delivery:
         lost = (evidence.at_port(name, "lost_response"), *(evidence.at_port(to, "lost_request", name) for to in peers))
         is_lost = any(signs.within(begun.time_ns, until.time_ns) for signs in lost)
         return is_lost or self._has_empty_connection(begun, until)
+
+    def _has_dead_connection(self, begun: Place, until: Place) -> bool:
+        """Whether the connection for its responses has lost packets since its last message, and may still be open."""
+        last_sent = self._raft.last_until(begun.time_ns) or begun
+        since_ns = max(last_sent.time_ns, begun.time_ns - thresholds.USER_TIMEOUT_NS)
+        return self._evidence.was_interrupted(self._name, since_ns, until.time_ns)
 
     def _has_empty_connection(self, begun: Place, until: Place) -> bool:
         """Whether the server's host opened a connection in a silence, on which no data has arrived since.

@@ -252,6 +252,8 @@ def _has_unacknowledged_data(name: ServerName, view: HostView, evidence: Evidenc
     """Whether new data for a peer was captured, and not acknowledged. A rule against SYNs lets old connections work."""
     held = (found for route in evidence.routes(name, view.server) for found in route.open if not found.is_synthesized)
     period = range(view.place.time_ns, evidence.end.time_ns - IN_FLIGHT_NS)
+    if evidence.at_port(name, "unsent", view.server).first_from(period.start):
+        return False  # only a system call shows that data
     return any(found.sent.last_ns in period and not found.is_acknowledged for found in held)
 
 
