@@ -90,7 +90,8 @@ def _stale_wait(request: _Request, facts: ClusterFacts, evidence: Evidence) -> _
         return None
     absence = max(absences, key=lambda found: found.begun)
     until = _earliest(request.ended, absence.ended)
-    leader = facts.acting_leader((until or last).time_ns)
+    acting = facts.acting_leader((until or last).time_ns)
+    leader = acting or next((found for found in reversed(facts.leaders) if found.last <= (until or last)), None)
     if leader is None or leader.leader == request.server:
         return None
     is_open = request.is_synthesized or absence.kind == "hung"
@@ -100,6 +101,7 @@ def _stale_wait(request: _Request, facts: ClusterFacts, evidence: Evidence) -> _
         if resumed is None:
             return None  # nothing shows that the clients had anything to write
         until = _earliest(until, resumed)
+    until = until if acting else _earliest(until, leader.last)  # without a leader, a client misses nothing by waiting
     until_ns = (until or last).time_ns
     least_ns = _TIMEOUT_NS if absence.kind == "hung" else STALE_NS
     is_long = until_ns - leader.first.time_ns >= STALE_NS and until_ns - request.asked.time_ns >= least_ns

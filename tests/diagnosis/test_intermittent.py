@@ -499,3 +499,15 @@ def test_the_warning_against_a_recovery_stays_while_the_observer_is_a_suspect():
     """Two of the three voters do not acknowledge the stand-by's packets."""
     findings = analyze(TEST_DATA / "services/leader-link-flaps.overheard.pcapng.xz").findings
     assert ["force no recovery" in found.advice for found in findings if found.kind == "peers_down"] == [True]
+
+
+def test_a_follower_that_never_responded_stays_reported_after_its_leader_has_exited():
+    """At the leader, which is killed after 17 s. Each write of 10.77.0.4 has failed with EIO since before that."""
+    findings = analyze(TEST_DATA / "services/mute-follower.leader-killed.pcapng.xz").findings
+    assert [found.servers[0] for found in findings if found.kind == "server_unresponsive"] == ["10.77.0.4"]
+
+
+def test_clients_that_waited_for_a_former_leader_stay_reported_once_there_is_no_leader():
+    """10.77.0.3 is cut off. Its successor leads for 26 s, and then loses its only follower."""
+    findings = analyze(TEST_DATA / "services/peer-out-of-files.deposed.pcapng.xz").findings
+    assert [found.ended is not None for found in findings if found.kind == "stale_clients"] == [True]

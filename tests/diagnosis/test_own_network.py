@@ -459,3 +459,10 @@ def test_a_leader_whose_own_firewall_drops_its_heartbeats_blames_no_follower():
 def test_a_former_leader_whose_connection_ignored_keep_alives_is_not_hung():
     """The same cluster, at the next leader. Its first request comes 20 s after the connection of fd77::5 died."""
     assert "server fd77::5 is unresponsive" in line("outbound-drops.new-leader")
+
+
+def test_a_leader_that_cannot_reconnect_to_its_only_follower_is_not_unresponsive():
+    """At node1. node3 is cut off, and node2 has run out of file descriptors, so it accepts no new connection."""
+    found = line("peer-out-of-files.deposed")
+    assert "server node3.lab.test is unreachable" in found
+    assert "node1.lab.test is unresponsive" not in found

@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from raft_dissect.observed.life_signs import LifeSigns
 
 _UNREAD = attempts("process unanswered", "observer answered")
-_USER_TIMEOUT_NS = 30_000_000_000
-"""go-dqlite closes a connection whose data has been unacknowledged for this long."""
 
 
 def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> list[Episode]:
@@ -141,11 +139,20 @@ class _Server:
                 yield episode.observing("observer answered") if evidence.sees_tcp else episode
 
     def _may_be_asked(self, gap: SilentPeriod) -> bool:
-        """Whether a former leader may have been sent more than late responses, as a slow disk produces them."""
+        """Whether a former leader could respond, and was sent more than the late responses of a slow disk."""
         facts, first, last = self._facts, gap.since or Place(0, 0), gap.until or self._end
+        if self._is_locked_out(first, last):
+            return False
         if facts.estimated or any(self._name in found.requests for found in between(facts.elections, first, last)):
             return True
         return any(found.leader != self._name and first < found.last and found.first <= last for found in facts.leaders)
+
+    def _is_locked_out(self, first: Place, last: Place) -> bool:
+        """Whether each server that sent requests in a period left the handshake for the responses unanswered."""
+        evidence, name, period = self._evidence, self._name, (first.time_ns - thresholds.TOGETHER_NS, last.time_ns)
+        senders = {link.sender for link in evidence.links(name) if link.receiver == name}
+        asking = [sender for sender in senders if evidence.raft_from(sender, name).within(first.time_ns, last.time_ns)]
+        return bool(asking) and all(evidence.at_port(sender, "stalled", name).within(*period) for sender in asking)
 
     def _unanswered_client(self, idle: SilentPeriod) -> Place | None:
         asked = self._unanswered(self._evidence.at_port(self._name, "sent"), idle)
@@ -395,7 +402,7 @@ class _Server:
             return False
         soon = until.time_ns, until.time_ns + self._timing.following_ns
         has_resumed = self._raft.within(*soon) and not self._evidence.at_port(self._name, "accepted").within(*soon)
-        return not has_resumed or until.time_ns - since.time_ns <= _USER_TIMEOUT_NS
+        return not has_resumed or until.time_ns - since.time_ns <= thresholds.USER_TIMEOUT_NS
 
     def _owes_packets(self, last_sent: Place, due: Place) -> bool:
         """Whether the capture would show packets from the server's host between its last Raft message and `due`."""
@@ -457,7 +464,8 @@ class _Server:
 
         The server may serve its clients all along, and a leader whose socket is full sends no second request.
         """
-        evidence, name, leadership = self._evidence, self._name, self._facts.current_leader
+        evidence, name = self._evidence, self._name
+        leadership = self._facts.current_leader or self._facts.last_active_leader
         if leadership is None or not any(map(evidence.is_traced, (leadership.leader, name))):
             return
         first = evidence.raft_from(leadership.leader, name).first_from(leadership.first.time_ns)
@@ -469,6 +477,8 @@ class _Server:
             return
         until = self._connected_until(leadership.leader) or first
         is_watched = self._end.time_ns - until.time_ns <= self._timing.reconnect_ns
+        if leadership.ended_by != "capture_end":  # a former leader is owed no response
+            until, is_watched = min(until, leadership.last), False
         episode = Episode(
             name, attempts("raft unanswered"), first, first, None, unwatched=None if is_watched else until
         )
