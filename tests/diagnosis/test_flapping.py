@@ -28,3 +28,10 @@ def test_a_member_whose_switch_port_flaps_does_not_blame_the_firewall_of_a_peer(
     found = line("port-flaps.own")
     assert "the link from server 10.77.0.3 to server 10.77.0.1 has failed intermittently" in found
     assert "firewall" not in found
+
+
+def test_the_leader_is_not_unresponsive_to_statements_that_were_retransmitted():
+    """At the flapping member, whose client waits 5 s for the healthy leader, 10.77.0.2."""
+    found = line("port-flaps.own-clients")
+    assert "check the link, the firewall and the listening address of server 10.77.0.3 first" in found
+    assert "unresponsive" not in found

@@ -134,9 +134,14 @@ class _Server:
             elif (vanished := self._vanished(first)) is not None:
                 yield vanished
             elif idle is not None and (asked := self._unanswered_client(idle)):
-                # A client gets its response on its own connection, where a lost request would show as a retransmission.
                 episode = self._delivery.episode(asked, first, idle.until)
-                yield episode.observing("observer answered") if evidence.sees_tcp else episode
+                yield episode.observing("observer answered") if self._was_delivered(episode) else episode
+
+    def _was_delivered(self, episode: Episode) -> bool:
+        """Whether no request was retransmitted. A client gets its response on the same connection."""
+        failures = (lost for lost in self._facts.unreached if lost.receiver == self._name)
+        is_lost = any(lost.kind == "unacknowledged" and episode.overlaps(lost.place, lost.last) for lost in failures)
+        return self._evidence.sees_tcp and not is_lost
 
     def _may_be_asked(self, gap: SilentPeriod) -> bool:
         """Whether a former leader could respond, and was sent more than the late responses of a slow disk."""
