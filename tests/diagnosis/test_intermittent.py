@@ -511,3 +511,8 @@ def test_clients_that_waited_for_a_former_leader_stay_reported_once_there_is_no_
     """10.77.0.3 is cut off. Its successor leads for 26 s, and then loses its only follower."""
     findings = analyze(TEST_DATA / "services/peer-out-of-files.deposed.pcapng.xz").findings
     assert [found.ended is not None for found in findings if found.kind == "stale_clients"] == [True]
+
+
+def test_a_cluster_whose_writes_succeed_is_not_without_a_leader():
+    """Both voters restart in turn. 10.77.0.1 then commits alone, and rejects the vote requests of 10.77.0.2."""
+    assert run("health", str(TEST_DATA / "reported/unseen-demotion.pcapng.xz")).out.startswith("unknown: ")

@@ -108,6 +108,8 @@ class _Periods:
             return _since_sole_voter_stopped(self._facts, gap)
         if self._lacks_a_sender:
             return doubt or "one_way"
+        if is_open and self._is_written(gap):
+            return doubt or "one_place"
         if is_open and any(view.is_outsider or is_unreachable(self._facts, view) for view in self._facts.hosts):
             # A member that has never heard from a leader lists itself as a voter, although the others may not.
             has_joined = all(view.facts.term or view.facts.configuration_index for view in self._facts.hosts)
@@ -121,6 +123,11 @@ class _Periods:
         if not any(self._verdict(gap._replace(last=last)) for last in self._without_quorum(gap, doubt)):
             return doubt or "one_place"
         return _since_sole_voter_stopped(self._facts, gap) if is_open else gap
+
+    def _is_written(self, gap: Leaderless) -> bool:
+        """Whether a write has just succeeded, long into a period. An only voter commits without a Raft message."""
+        since_ns = max(gap.first.time_ns + thresholds.RETRY_NS, gap.last.time_ns - thresholds.WRITING_NS)
+        return self._evidence is not None and self._evidence.writes.within(since_ns, gap.last.time_ns) is not None
 
     def _proves_no_quorum(self, view: HostView, gap: Leaderless) -> bool:
         """Whether too few voters run. A host that no peer can reach may have missed their replacement."""
