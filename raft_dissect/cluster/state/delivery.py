@@ -87,6 +87,19 @@ class Delivery:
             for connection in held
         )
 
+    def has_no_retransmission(self, episode: Episode) -> bool:
+        """Whether the capture has TCP, and no segment for the server was retransmitted during an episode."""
+        failures = (lost for lost in self._facts.unreached if lost.receiver == self._name)
+        is_lost = any(lost.kind == "unacknowledged" and episode.overlaps(lost.place, lost.last) for lost in failures)
+        return self._evidence.sees_tcp and not is_lost
+
+    def is_locked_out(self, first: Place, last: Place) -> bool:
+        """Whether each server that sent requests in a period left the handshake for the responses unanswered."""
+        evidence, name, period = self._evidence, self._name, (first.time_ns - thresholds.TOGETHER_NS, last.time_ns)
+        senders = {link.sender for link in evidence.links(name) if link.receiver == name}
+        asking = [sender for sender in senders if evidence.raft_from(sender, name).within(first.time_ns, last.time_ns)]
+        return bool(asking) and all(evidence.at_port(sender, "stalled", name).within(*period) for sender in asking)
+
     def _stalled(self, begun: Place, until: Place) -> bool:
         """Whether the server left a handshake unanswered. The response to the very latest may still be in flight."""
         last_ns = min(until.time_ns, self._end.time_ns - thresholds.JUST_NOW_NS)

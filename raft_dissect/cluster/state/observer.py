@@ -139,9 +139,9 @@ class Observers:
         if episode.evidence == "silence" and any(view.server == name and view.attempts.unsent for view in self._hosts):
             # Its own host drops the responses, so their absence says nothing about its process.
             return episode._replace(attempts=episode.attempts - {"raft unanswered"}).observing("observer answered")
-        at_fault = self._unreachable | self._delayed if episode.evidence == "campaign" else self._unreachable
         if name in self._unsent and episode.evidence in ("silence", "campaign"):
-            return _with_faulty_observer(episode)  # its requests never leave its host
+            return _with_faulty_observer(episode)  # the requests never leave the observer's host
+        at_fault = self._unreachable | self._delayed if episode.evidence == "campaign" else self._unreachable
         if at_fault - {name} or (name not in self._outages and self._has_exited(episode)):
             return _with_faulty_observer(episode)
         if name in self._singled_out and not any(name in found.servers for found in self._rebound):

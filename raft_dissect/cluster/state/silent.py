@@ -135,29 +135,18 @@ class _Server:
                 yield vanished
             elif idle is not None and (asked := self._unanswered_client(idle)):
                 episode = self._delivery.episode(asked, first, idle.until)
-                yield episode.observing("observer answered") if self._was_delivered(episode) else episode
-
-    def _was_delivered(self, episode: Episode) -> bool:
-        """Whether no request was retransmitted. A client gets its response on the same connection."""
-        failures = (lost for lost in self._facts.unreached if lost.receiver == self._name)
-        is_lost = any(lost.kind == "unacknowledged" and episode.overlaps(lost.place, lost.last) for lost in failures)
-        return self._evidence.sees_tcp and not is_lost
+                # A client gets its response on its own connection, where a lost request shows as a retransmission.
+                is_delivered = self._delivery.has_no_retransmission(episode)
+                yield episode.observing("observer answered") if is_delivered else episode
 
     def _may_be_asked(self, gap: SilentPeriod) -> bool:
         """Whether a former leader could respond, and was sent more than the late responses of a slow disk."""
         facts, first, last = self._facts, gap.since or Place(0, 0), gap.until or self._end
-        if self._is_locked_out(first, last):
+        if self._delivery.is_locked_out(first, last):
             return False
         if facts.estimated or any(self._name in found.requests for found in between(facts.elections, first, last)):
             return True
         return any(found.leader != self._name and first < found.last and found.first <= last for found in facts.leaders)
-
-    def _is_locked_out(self, first: Place, last: Place) -> bool:
-        """Whether each server that sent requests in a period left the handshake for the responses unanswered."""
-        evidence, name, period = self._evidence, self._name, (first.time_ns - thresholds.TOGETHER_NS, last.time_ns)
-        senders = {link.sender for link in evidence.links(name) if link.receiver == name}
-        asking = [sender for sender in senders if evidence.raft_from(sender, name).within(first.time_ns, last.time_ns)]
-        return bool(asking) and all(evidence.at_port(sender, "stalled", name).within(*period) for sender in asking)
 
     def _unanswered_client(self, idle: SilentPeriod) -> Place | None:
         asked = self._unanswered(self._evidence.at_port(self._name, "sent"), idle)
