@@ -290,7 +290,7 @@ KINDS: dict[str, Kind] = {
         remedy=Step("is behind a firewall", "open its port"),
     ),
     "partition": Kind(
-        "a network partition separated some of the servers",
+        "a partition or flapping link separated servers",
         blocked.blocked_links,
         (
             "no_leader",
