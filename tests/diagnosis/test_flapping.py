@@ -23,6 +23,25 @@ def test_the_leader_takes_a_flapping_link_neither_for_an_mtu_fault_nor_for_a_fir
     )
 
 
+def test_a_port_that_has_accepted_a_connection_since_is_not_behind_a_firewall():
+    """At the leader of an LXD cluster. The link of node2 is down for 4 s out of 6."""
+    assert "server node2 is reached only intermittently" in line("link-flaps-and-accepts")
+
+
+def test_responses_from_before_a_connection_attempt_prove_no_firewall():
+    """At another member of that cluster, whose only SYN falls into the second outage."""
+    found = line("link-flaps-before-syn")
+    assert "server node2 cannot be reached from server node5" in found
+    assert "behind a firewall" not in found
+
+
+def test_attempts_without_a_carrier_say_nothing_about_the_firewall_of_a_peer():
+    """At the flapping leader. Its two attempts to reach fd77::1 are 31 s apart, and both fall into an outage."""
+    found = line("own-link-flaps.two-attempts")
+    assert "server fd77::3 has a flapping link" in found
+    assert "firewall" not in found
+
+
 def test_a_member_whose_switch_port_flaps_does_not_blame_the_firewall_of_a_peer():
     """Its interface keeps its carrier. Two outages have ended, and the third spans a working period."""
     found = line("port-flaps.own")

@@ -398,6 +398,10 @@ class HostView(NamedTuple):
         """Whether the local server is missing from its own member list, so that no leader owes it heartbeats."""
         return self.facts.own is not None and self.facts.own not in self.facts.members
 
+    def had_no_link(self, place: Place) -> bool:
+        """Whether the host may have been without a link to any peer at a packet."""
+        return any(first <= place <= last for first, last in self.link_outages)
+
     def shows_running(self, name: ServerName) -> bool:
         """Whether a server runs on this host, or has responded to its probe."""
         return not self.is_stopped if name == self.server else self.responds(name)

@@ -24,7 +24,8 @@ def is_intermittent(outage: Outage, others: Iterable[Outage], evidence: Evidence
     if _has_stopped_accepting(outage, evidence):
         return True
     own = [other for other in others if {*other[:2]} == {*outage[:2]}]
-    return (_has_relapsed(outage, own, evidence) or _is_unsteady(outage, evidence)) and _has_blackout(outage, evidence)
+    is_mixed = _has_relapsed(outage, own, evidence) or _is_unsteady(outage, evidence) or _has_reopened(outage, evidence)
+    return is_mixed and _has_blackout(outage, evidence)
 
 
 def _has_relapsed(outage: Outage, own: Sequence[Outage], evidence: Evidence) -> bool:
@@ -43,6 +44,14 @@ def _is_unsteady(outage: Outage, evidence: Evidence) -> bool:
     worked = evidence.at_port(receiver, "unsteady", sender) | evidence.at_port(sender, "unsteady", receiver)
     first_ns, failed_ns = outage.first.time_ns, outage.last_failure_ns(evidence.end)
     return worked.within(first_ns + thresholds.TOGETHER_NS, failed_ns - thresholds.TOGETHER_NS) is not None
+
+
+def _has_reopened(outage: Outage, evidence: Evidence) -> bool:
+    """Whether a connection was accepted after attempts had timed out, although the outage went on."""
+    if not (connects := outage.of_kind("unanswered")):
+        return False
+    meanwhile = connects[0].last.time_ns, outage.last_failure_ns(evidence.end) - thresholds.TOGETHER_NS
+    return evidence.at_port(outage.receiver, "accepted", outage.sender).within(*meanwhile) is not None
 
 
 def _has_blackout(outage: Outage, evidence: Evidence) -> bool:

@@ -69,10 +69,12 @@ def _passes_probes(fault: LinkFault, facts: ClusterFacts) -> bool:
 
 
 def _is_unrouted(outage: Outage, facts: ClusterFacts, view: HostView) -> bool:
-    """Whether a host lacks the route or the address for a link. It then looks as if it had a firewall."""
+    """Whether a host lacks the carrier, the route or the address for a link. It then looks as if it had a firewall."""
     ends = outage.sender, outage.receiver
     if view.server not in ends:
         return False
+    if view.had_no_link(outage.first):
+        return True
     peers, restored = view.missing_routes.peers, view.missing_routes.ended
     if restored is not None and (outage.ended is not None or outage.last < restored):
         return outage.first < restored and any(end in peers for end in ends)
@@ -181,9 +183,11 @@ def _may_be_overflow(outage: Outage, others: Sequence[Outage], evidence: Evidenc
 
 def _is_selective(outage: Outage, evidence: Evidence) -> bool:
     """Whether a connection between the two hosts got a response, or kept carrying data, while the attempts failed."""
-    first_ns = outage.first.time_ns + thresholds.IN_FLIGHT_NS
+    connects = outage.of_kind("unanswered")
+    # What worked before the first SYN shows nothing about it: a flapping link may have failed again since.
+    first_ns = (connects[0].place if connects else outage.first).time_ns + thresholds.IN_FLIGHT_NS
     # The link may have recovered long before the last retransmission, but not before the last SYN.
-    last = max((failure.last for failure in outage.of_kind("unanswered")), default=outage.first)
+    last = max((failure.last for failure in connects), default=outage.first)
     last_ns = last.time_ns - thresholds.TOGETHER_NS if outage.ended else evidence.end.time_ns
     dropped = evidence.drops.within(first_ns - thresholds.RETRY_NS, last_ns)
     if dropped is not None:  # retransmitted data looks new after a gap in the capture
