@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.facts import CatchUp, ClusterFacts, Truncation
+    from raft_dissect.values import Place
 
 _CATCH_UP_NS = 5 * SECOND_NS
 """Minimum duration of a reported catch-up."""
@@ -23,16 +24,14 @@ _CATCH_UP_NS = 5 * SECOND_NS
 def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
     """Report followers that rejected entries and caught up slowly or never."""
     requested = {(pair.leader, pair.follower) for pair in facts.replication}
-    latest = facts.newest_leader
     unfinished = {catch_up.follower: catch_up for catch_up in facts.catch_ups if catch_up.finished is None}
     for catch_up in facts.catch_ups:
         if catch_up.finished is None and catch_up is not unfinished[catch_up.follower]:
             continue  # the next attempt continues this catch-up
         if (catch_up.leader, catch_up.follower) not in requested:
             continue  # the capture has only the rejections, and would not show accepted entries
-        if catch_up.finished is None and latest and (latest.leader, latest.term) != (catch_up.leader, catch_up.term):
-            continue  # the leader of this catch-up was deposed, even if it leads again
-        end = catch_up.finished or facts.end
+        stopped = None if catch_up.finished else _leader_stopped(catch_up, facts)
+        end = catch_up.finished or stopped or facts.end
         if catch_up.unread or end is None or end.time_ns - catch_up.place.time_ns < _least_ns(catch_up, facts):
             continue
         if facts.is_joining(catch_up.follower, end):
@@ -40,12 +39,14 @@ def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
         took = duration(seconds_between(catch_up.place, end))
         follower = server(catch_up.follower)
         state = f"took {took} to catch up"
-        if catch_up.finished is None:
+        if stopped is not None:
+            state = f"had not caught up after {took}, when it lost its leader"
+        elif catch_up.finished is None:
             state = f"has still not caught up at the end of the capture, after {took}"
         snapshot = " and was sent a snapshot" if catch_up.snapshot else ""
         behind = f"It was {counted(catch_up.behind, 'entry')} behind." if catch_up.behind else ""
         yield Finding.of(
-            "warning" if catch_up.finished else "problem",
+            "warning" if catch_up.finished or stopped else "problem",
             "slow_catch_up",
             Description(f"{follower} {state}", context=behind).followed_by(
                 f"It rejected {counted(catch_up.rejections, 'request')}{snapshot}."
@@ -53,7 +54,20 @@ def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
             Advice(f"compare the leader's write rate with the rate at which {follower} acknowledges entries"),
             (catch_up.follower, catch_up.leader),
             (catch_up.place, *((catch_up.finished,) if catch_up.finished else ())),
-        )
+            ended=stopped,
+        )._replace(may_continue=stopped is not None)
+
+
+def _leader_stopped(catch_up: CatchUp, facts: ClusterFacts) -> Place | None:
+    """Return when the leader of a catch-up stopped or was cut off. The time since then is not the follower's fault."""
+    own = [found for found in facts.leaders if (found.leader, found.term) == (catch_up.leader, catch_up.term)]
+    if not own and any(found.term > catch_up.term for found in facts.leaders):
+        return catch_up.place  # these requests were queued before the capture
+    latest = ((sent.leader, sent.follower, sent.outcome) for sent in facts.snapshots[-1:])
+    is_queued = (catch_up.leader, catch_up.follower, "in_progress") in latest  # heartbeats wait behind a snapshot
+    ends = [found.last for found in own if found.ended or (found.ended_by != "capture_end" and not is_queued)]
+    outages = (found for found in facts.absences if found.server == catch_up.leader and found.ended is None)
+    return min((*ends, *(found.begun for found in outages)), default=None)
 
 
 def _least_ns(catch_up: CatchUp, facts: ClusterFacts) -> int:

@@ -42,6 +42,26 @@ def test_a_lag_that_grows_is_given_with_its_trend(tmp_path):
     assert (health(file).state, health(file).clusters[0].members.may_fail) == ("degraded", 0)
 
 
+def catching_up(seconds):
+    """Server 3 rejects the requests of leader 1 for some seconds. Then the leader dies, and 2 campaigns for 10 s."""
+    script = Script()
+    for step in range(2 * seconds):
+        script.at(500 * step).append(1, 2, 2, (2, 500)).result(2, 1, 2, 500)
+        script.append(1, 3, 2, (2, 500 - step)).result(3, 1, 2, 499 - step, rejected=500 - step)
+    script.kill(1)
+    for step in range(1, 11):
+        script.at(1000 * (seconds + step)).request_vote(2, 3, 3, (2, 500), pre=1).vote(3, 2, 2, 0, pre=1)
+    return script.packets()
+
+
+@pytest.mark.parametrize(
+    ("seconds", "expected"), [(1, []), (8, ["server 3 had not caught up after 7.5 s, when it lost its leader"])]
+)
+def test_the_time_without_a_leader_does_not_count_as_a_slow_catch_up(tmp_path, seconds, expected):
+    findings = analyze(written(tmp_path / "c.pcap", catching_up(seconds))).findings
+    assert [found.summary for found in findings if found.kind == "slow_catch_up"] == expected
+
+
 def rejecting(has, ends_with_rejection):
     """For 8 s server 3 rejects the entry after `has`. The long requests to it are unreadable, and so left out."""
     script = Script()
