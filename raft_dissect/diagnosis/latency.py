@@ -15,6 +15,7 @@ from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.writes import is_queueing, stalls_commits
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.words import seconds_between, server, servers
+from raft_dissect.observed.slow_writes import SUSTAINED_NS
 from raft_dissect.util.percentiles import Spread, median
 from raft_dissect.util.units import duration
 
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, PathFact, ReplicationFact, ServerName, SlowStores
     from raft_dissect.diagnosis.findings import Severity
+    from raft_dissect.values import Place
 
     _Paths = Mapping[tuple[ServerName, ServerName], PathFact]
 
@@ -40,10 +42,6 @@ _VERY_SLOW_SECONDS = 0.3
 _SLOW_TIMES = 3.0
 """A follower is slow if its median latency is this many times that of the other followers."""
 _MIN_SAMPLES = 20
-_MIN_SECONDS = 3.0
-"""Minimum time that the samples must span for an effect to count as sustained."""
-_MIN_RUN = 4
-"""A run of this many very slow writes is no coincidence, so it needs no further samples."""
 _LOSS_RATE = 0.02
 """Minimum fraction of retransmitted segments that can explain late acknowledgements."""
 _OUTAGE_SHARE = 0.1
@@ -144,15 +142,15 @@ def _from_runs(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _is_sustained(facts: ClusterFacts, run: SlowStores) -> bool:
-    """Whether a run is long, and no outage, packet loss or catch-up explains it."""
-    if run.is_lossy or run.writes < _MIN_RUN or seconds_between(run.first, run.last) < _MIN_SECONDS:
+    """Whether a run had become long before any outage, packet loss or catch-up could explain it."""
+    if run.is_lossy or run.sustained is None:
         return False
     pair = {run.leader, run.follower}
     spans = [(absence.begun, absence.ended) for absence in facts.absences if absence.server in pair]
     spans += [(fault.place, fault.ended) for fault in facts.link_faults if {fault.sender, fault.receiver} == pair]
     spans += [(found.place, found.finished) for found in facts.catch_ups if found.follower == run.follower]
     spans += [(found.place, None) for found in facts.backlogs if found.follower == run.follower]
-    is_disturbed = any(first <= run.last and (last is None or last >= run.first) for first, last in spans)
+    is_disturbed = any(first <= run.sustained and (last is None or last >= run.first) for first, last in spans)
     pairs = (found for found in facts.replication if (found.leader, found.follower) == (run.leader, run.follower))
     return not is_disturbed and not any(worked_off_backlog(facts, found) or _is_usual(run, found) for found in pairs)
 
@@ -165,10 +163,10 @@ def _is_usual(run: SlowStores, pair: ReplicationFact) -> bool:
 
 def _slow_commits(runs: Sequence[SlowStores], facts: ClusterFacts) -> Finding:
     names = (*(run.follower for run in runs), runs[0].leader)
-    ended = min((run.last for run in runs if run.is_over), default=None)
+    ended = min(filter(None, (_end(run, facts) for run in runs)), default=None)
     times = ", ".join(f"{server(run.follower)}: {duration(run.mean_seconds)}" for run in runs)
     first = max(run.first for run in runs)
-    action, advice = _suspects(names, _congestion(facts, names[-1], names[:-1]))
+    action, advice = _suspects(_with_shared_storage(names), _congestion(facts, names[-1], names[:-1]))
     return Finding.of(
         severity="problem",
         kind="slow_disks",
@@ -182,7 +180,18 @@ def _slow_commits(runs: Sequence[SlowStores], facts: ClusterFacts) -> Finding:
         servers=names,
         evidence=(first,),
         ended=ended,
-    )
+    )._replace(may_continue=ended is not None and not any(run.is_over for run in runs))
+
+
+def _end(run: SlowStores, facts: ClusterFacts) -> Place | None:
+    """Return a run's last write, if the follower has been fast since, or if another leader sends it the entries."""
+    leader = facts.current_leader
+    return run.last if run.is_over or (leader is not None and leader.leader != run.leader) else None
+
+
+def _with_shared_storage(names: Sequence[ServerName]) -> Sequence[ServerName]:
+    """Return the slow followers, and their leader, which comes last, only if several suggest shared storage."""
+    return names if len(names) > 2 else names[:-1]
 
 
 def _suspects(names: Sequence[ServerName], doubt: str) -> tuple[str, Advice]:
@@ -202,14 +211,14 @@ def _congestion(facts: ClusterFacts, leader: ServerName, followers: Collection[S
 
 
 def _slow_run(run: SlowStores, facts: ClusterFacts) -> Finding:
-    name = server(run.follower)
+    name, ended = server(run.follower), _end(run, facts)
     doubt = _congestion(facts, run.leader, [run.follower]) if facts.sees_tcp else _NO_ROUND_TRIPS
     action, advice = _suspects([run.follower], doubt)
     return Finding.of(
         severity="warning",
         kind="slow_follower",
         description=Description(
-            f"{name} {'was' if run.is_over else 'is'} slow to {action} entries",
+            f"{name} {'was' if ended else 'is'} slow to {action} entries",
             f"{run.writes:,} writes in {duration(seconds_between(run.first, run.last))} took "
             f"{duration(run.mean_seconds)} on average",
             context="Commits wait for it unless faster servers form a quorum.",
@@ -217,8 +226,8 @@ def _slow_run(run: SlowStores, facts: ClusterFacts) -> Finding:
         advice=advice,
         servers=(run.follower, run.leader),
         evidence=(run.first,),
-        ended=run.last if run.is_over else None,
-    )
+        ended=ended,
+    )._replace(may_continue=ended is not None and not run.is_over)
 
 
 def _from_medians(facts: ClusterFacts) -> Iterator[Finding]:
@@ -239,7 +248,7 @@ def _measure(facts: ClusterFacts, pair: ReplicationFact, paths: _Paths) -> _Foll
     stores, responses = pair.store_seconds, pair.ack_seconds
     if stores is None or responses is None or stores.samples < _MIN_SAMPLES:
         return None
-    if seconds_between(pair.place, pair.last) < _MIN_SECONDS or worked_off_backlog(facts, pair):
+    if pair.last.time_ns - pair.place.time_ns < SUSTAINED_NS or worked_off_backlog(facts, pair):
         return None
     both = paths.get((pair.leader, pair.follower)), paths.get((pair.follower, pair.leader))
     # Both paths are measured from the capture point. Latencies at that point omit the path to the leader, which is
@@ -356,7 +365,7 @@ def _slow_disks(awaited: Sequence[_Follower], least: Spread, measured: float | N
     first = awaited[0]
     names = (*(follower.name for follower in awaited), first.pair.leader)
     times = ", ".join(f"{server(follower.name)}: {duration(follower.own)}" for follower in awaited)
-    action, advice = _suspects(names, first.doubt)
+    action, advice = _suspects(_with_shared_storage(names), first.doubt)
     return Finding.of(
         _severity(first.is_slow, measured),
         "slow_disks",

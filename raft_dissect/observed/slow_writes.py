@@ -10,6 +10,10 @@ SLOW_NS = 300_000_000
 _RECOVERY = 3
 """This many fast writes in a row end a run. Fewer may have been batched with a slow one."""
 _MAX_RUNS = 16
+SUSTAINED_NS = 3_000_000_000
+"""Minimum time that samples must span for an effect to count as sustained."""
+_SUSTAINED_WRITES = 4
+"""A run of this many very slow writes is no coincidence, so it needs no further samples."""
 
 
 class SlowRun(NamedTuple):
@@ -25,6 +29,8 @@ class SlowRun(NamedTuple):
     is_over: bool = False
     is_repeated: bool = False
     """Whether a write was slow although it was sent after the first had completed. One stall delays all in flight."""
+    sustained_ns: int | None = None
+    """When the run had enough writes, and had lasted long enough, to be no coincidence."""
 
 
 class SlowWrites:
@@ -43,11 +49,13 @@ class SlowWrites:
                 self._first_acknowledged_ns = acknowledged_ns
                 self.runs.append(SlowRun(sent_ns, 0, 0, 0))
             run = self.runs[-1]
+            is_sustained = run.writes + 1 >= _SUSTAINED_WRITES and acknowledged_ns - run.first_ns >= SUSTAINED_NS
             self.runs[-1] = run._replace(
                 last_ns=acknowledged_ns,
                 writes=run.writes + 1,
                 total_ns=run.total_ns + elapsed_ns,
                 is_repeated=run.is_repeated or sent_ns >= self._first_acknowledged_ns,
+                sustained_ns=run.sustained_ns or (acknowledged_ns if is_sustained else None),
             )
             self._fast = 0
         else:

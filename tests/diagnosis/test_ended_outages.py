@@ -57,6 +57,28 @@ def test_a_follower_that_had_no_route_to_its_leader():
     assert (finding["kind"], bool(finding["ended"])) == ("peers_down", True)
 
 
+def test_a_host_that_was_switched_off_before_the_observer_got_a_firewall():
+    """At the leader. Its own port is blocked 13 s after 10.77.1.1 went off, so it cannot tell whether that is back."""
+    findings = analyze(TEST_DATA / "services/gone-then-own-firewall.pcapng.xz").findings
+    assert [(found.servers[0], found.may_continue) for found in findings if found.kind == "server_gone"] == [
+        ("10.77.1.1", True)
+    ]
+
+
+def test_a_slow_follower_whose_leader_was_then_paused_and_replaced():
+    """At the leader, 10.77.0.3. Each write of 10.77.0.2 is delayed by 900 ms, and 10.77.0.1 completes the quorum."""
+    report = analyze(TEST_DATA / "services/slow-follower.leader-paused.pcapng.xz")
+    (finding,) = (found for found in report.findings if found.kind in ("slow_follower", "slow_disks"))
+    assert (finding.kind, bool(finding.ended), finding.may_continue) == ("slow_follower", True, True)
+    assert report.clusters[0].server(finding.servers[0]).host == "10.77.0.2"
+
+
+def test_no_leader_between_a_crashed_one_and_that_of_the_next_term():
+    """At one of seven members, which sees too few vote requests to rule out another leader by them."""
+    alarms = diagnosed(23103, "at6.wire.whole").alarms
+    assert [bool(found["ended"]) for found in alarms if found["kind"] == "no_leader"] == [True]
+
+
 def _alarms(name):
     findings = analyze(TEST_DATA / "reported" / f"{name}.pcap.xz").findings
     return [finding for finding in findings if finding.severity != "note"]

@@ -138,7 +138,7 @@ def test_slow_follower_delays_writes_when_no_other_follower_is_left() -> None:
     )
     gone = slow._replace(follower=3, answered=0, ack_seconds=None, store_seconds=None)
     (finding,) = findings_of(slow, gone)
-    assert finding.kind == "slow_disks"
+    assert (finding.kind, finding.action) == ("slow_disks", "check the disk of server 2 with `iostat -x`")
 
 
 @pytest.mark.parametrize("name", ["healthy.pcapng.xz", "packet-loss.pcapng.xz", "catching-up.pcapng.gz"])

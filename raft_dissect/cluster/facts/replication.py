@@ -219,6 +219,8 @@ class SlowStores(NamedTuple):
     """False if a single stall can have delayed all of them."""
     is_lossy: bool = False
     """Whether the link lost enough segments meanwhile to explain the latency, however fast the follower is."""
+    sustained: Place | None = None
+    """When there had been too many slow writes for a coincidence. No later event can explain them."""
 
 
 class CommitStall(NamedTuple):

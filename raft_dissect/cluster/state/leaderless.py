@@ -108,6 +108,8 @@ class _Periods:
             return _since_sole_voter_stopped(self._facts, gap)
         if self._lacks_a_sender:
             return doubt or "one_way"
+        if doubt == "one_place" and _is_between_terms(self._facts, gap):
+            return gap
         if is_open and self._is_written(gap):
             return doubt or "one_place"
         if is_open and any(view.is_outsider or is_unreachable(self._facts, view) for view in self._facts.hosts):
@@ -209,6 +211,17 @@ class _Periods:
 def _is_stop(absence: Absence) -> bool:
     """Whether neither the capture point nor the path can have caused an absence."""
     return absence.evidence in ("refused", "exited") and not absence.is_refused_on_path
+
+
+def _is_between_terms(facts: ClusterFacts, gap: Leaderless) -> bool:
+    """Whether a leader stopped, and that of the very next term ended the period. No term is left for an unseen one."""
+    before, after = facts.leader_at(gap.first), facts.leader_at(gap.last)
+    if before is None or after is None or after.term != before.term + 1 or gap.ended_by != "elected":
+        return False
+    until = Place(gap.first.time_ns + facts.timing.pause_ns, 0)
+    has_stopped = any(found.kind == "down" for found in facts.absences_of(before.leader, gap.first, until))
+    elections = between(facts.elections, gap.first, gap.last)
+    return has_stopped and any((found.candidate, found.outcome) == (after.leader, "won") for found in elections)
 
 
 def _is_sole_witness(facts: ClusterFacts, members: Quorum) -> bool:

@@ -83,6 +83,8 @@ class Observers:
         if episode.server in self._unsent and episode.evidence == "refused" and episode.ended is None:
             return None  # the observer's own firewall sends these resets
         by_host = self._by_its_host(episode)  # dropped packets do not change what the host shows
+        if by_host and "observer unreachable" in by_host.attempts and (earlier := self._while_reached(episode)):
+            return earlier
         episode = by_host or episode
         seen = episode if episode.attempts & _DIRECT else self._without_drops(episode)
         return seen if by_host or seen is None else self._unless_cut_off(self._with_observer(seen))
@@ -148,6 +150,23 @@ class Observers:
             shown = "silence" if episode.evidence == "isolated" else episode.evidence
             return episode._replace(evidence=shown).observing("observer answered")
         return None
+
+    def _while_reached(self, episode: Episode) -> Episode | None:
+        """Return the part of a host's outage that preceded the observer's own fault; None if no witness shows one.
+
+        An inspection shows the present state. It says nothing about a time in which other peers were still responding.
+        """
+        evidence, first_ns = self._evidence, episode.place.time_ns
+        if self._vantage is None or "host unanswered" not in episode.attempts or episode.server in self._unsent:
+            return None
+        last = evidence.raft_to(self._vantage).last_until(evidence.end.time_ns)
+        if last is None or last.time_ns - first_ns < thresholds.BLOCKED_NS:
+            return None
+        seen = self._without_drops(episode._replace(ended=last))
+        seen = seen and self._unless_cut_off(self._with_observer(seen))
+        if seen is None or verdict(seen.attempts).cause != "host_gone":
+            return None
+        return seen._replace(ended=None, unwatched=seen.unwatched or last)
 
     def _unless_cut_off(self, episode: Episode) -> Episode:
         """Keep the observer a suspect if an outage of its own link, and the backoff after it, cover a whole episode."""

@@ -148,7 +148,8 @@ def stalls_commits(facts: ClusterFacts, leader: ServerName, followers: Collectio
     """Whether a leader cannot commit without at least one of these followers, as far as the capture shows."""
     members = quorum(facts, at)
     slow = [name for name in members.voters if name in followers and name != leader]
-    return members.shows_all and len(members.voters) - len(members.missing) - len(slow) < members.needed and bool(slow)
+    missing = [absence for absence in members.missing if absence.server != leader]
+    return members.shows_all and len(members.voters) - len(missing) - len(slow) < members.needed and bool(slow)
 
 
 def _round_trip(leader: ServerName, follower: ServerName, facts: ClusterFacts, evidence: Evidence) -> float:
@@ -215,6 +216,7 @@ def _slow_stores(
                 mean_seconds=mean,
                 is_repeated=run.is_repeated,
                 is_lossy=2 * lost > run.writes,  # a retransmission timeout also delays the writes behind it
+                sustained=None if run.sustained_ns is None else Place(run.sustained_ns, 0),
             )
 
 
