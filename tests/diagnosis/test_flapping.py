@@ -54,3 +54,10 @@ def test_the_leader_is_not_unresponsive_to_statements_that_were_retransmitted():
     found = line("port-flaps.own-clients")
     assert "check the link, the firewall and the listening address of server 10.77.0.3 first" in found
     assert "unresponsive" not in found
+
+
+def test_a_peer_whose_link_to_the_observer_flaps_is_no_witness_against_another():
+    """At 10.77.0.2, whose switch port is up for 3 s out of 12. The other two members are healthy, and have a leader."""
+    found = line("port-flaps.own-candidate")
+    assert found.startswith("unknown: no leader is visible from server 10.77.0.2")
+    assert "hung" not in found

@@ -65,6 +65,7 @@ class Observers:
         self._unsent = {name for view in facts.hosts for name in view.attempts.unsent}
         self._stuck = {(view.server, peer) for view in facts.hosts for peer in view.unacknowledging}
         """The links on which an inspected host's kernel keeps retransmitting. A short capture may not show that."""
+        self._flapping = [fault for fault in facts.link_faults if fault.is_intermittent]
         self._cut_off = [period for view in facts.hosts if view.server == facts.vantage for period in _cut_off(view)]
         self._outages: dict[ServerName, dict[ServerName, list[Outage]]] = {}
         """By receiver and sender."""
@@ -282,7 +283,7 @@ class Observers:
             return False
         if any(self._witnesses(observer, *found, episode, tested) for found in self._inbound(observer, needs_raft)):
             return True
-        if not is_delivered or self._may_have_moved(observer, episode):
+        if not is_delivered or self._may_have_moved(observer, episode) or self._flaps(observer, episode):
             return False
         # The server's own connection to the observer counts. Had it broken, the capture would show retransmissions.
         first_ns, last_ns = tested
@@ -290,6 +291,11 @@ class Observers:
         return any(connection.is_established and connection.is_acknowledged for connection in held) or bool(
             evidence.raft_from(name, observer).within(first_ns - evidence.timing.campaign_ns, last_ns)
         )
+
+    def _flaps(self, observer: ServerName, episode: Episode) -> set[ServerName]:
+        """Return the third servers whose links to the observer flapped during an episode. That may be its own link."""
+        during = (fault for fault in self._flapping if episode.overlaps(fault.place, fault.ended or self._evidence.end))
+        return {end for fault in during if observer in fault[:2] for end in fault[:2]} - {observer, episode.server}
 
     def _is_left_out(self, observer: ServerName, episode: Episode) -> bool:
         """Whether the other voters may still have a leader, whose messages do not reach the observer.
@@ -360,7 +366,7 @@ class Observers:
         """
         first_ns, last_ns = tested
         period = first_ns - thresholds.RETRY_NS, last_ns
-        if episode.ended is None and (observer, peer) in self._stuck:
+        if (episode.ended is None and (observer, peer) in self._stuck) or peer in self._flaps(observer, episode):
             return False
         if not self._evidence.sees_tcp and (
             self._is_erratic(observer, peer, signs, tested) or self._falls_silent_too(observer, peer, first_ns)
