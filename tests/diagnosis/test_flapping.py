@@ -2,6 +2,7 @@
 
 import pytest
 
+from raft_dissect import analyze
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
@@ -36,10 +37,15 @@ def test_responses_from_before_a_connection_attempt_prove_no_firewall():
 
 
 def test_attempts_without_a_carrier_say_nothing_about_the_firewall_of_a_peer():
+    """At node1 of an LXD cluster, whose link is down for 4 s out of 6. node2 is healthy, and node3 is switched off."""
+    kinds = {found.kind for found in analyze(TEST_DATA / "services/own-link-flaps.leader.pcapng.xz").findings}
+    assert kinds & {"no_route", "firewall"} == {"no_route"}
+
+
+def test_two_lone_attempts_with_responses_in_between_are_not_one_outage():
     """At the flapping leader. Its two attempts to reach fd77::1 are 31 s apart, and both fall into an outage."""
-    found = line("own-link-flaps.two-attempts")
-    assert "server fd77::3 has a flapping link" in found
-    assert "firewall" not in found
+    report = analyze(TEST_DATA / "services/own-link-flaps.two-attempts.pcapng.xz")
+    assert {found.kind for found in report.findings} & {"no_quorum", "firewall"} == {"no_quorum"}
 
 
 def test_a_member_whose_switch_port_flaps_does_not_blame_the_firewall_of_a_peer():

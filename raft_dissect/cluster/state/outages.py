@@ -99,9 +99,17 @@ def outages(facts: ClusterFacts, evidence: Evidence) -> list[Outage]:
         # A sender that abandons a connection soon tries to open another.
         since_ns = failure.place.time_ns - thresholds.BLOCKED_NS * (failure.kind == "unanswered")
         earlier = found.pop().failures if found and found[-1].overlaps(since_ns, failure.place.time_ns) else ()
-        together = (*earlier, failure)
+        together = (failure,) if _is_outdated(earlier, failure, evidence) else (*earlier, failure)
         found.append(Outage(failure.sender, failure.receiver, together, _recovery(together, facts, evidence)))
     return [outage._replace(is_up=_is_up(outage, evidence)) for found in by_link.values() for outage in found]
+
+
+def _is_outdated(earlier: Sequence[Unreached], failure: Unreached, evidence: Evidence) -> bool:
+    """Whether one SYN, which was never repeated, is all that failed long before, and the receiver has sent since."""
+    if not evidence.sees_tcp or [(lost.kind, lost.times) for lost in earlier] != [("unanswered", 1)]:
+        return False
+    meanwhile = earlier[0].last.time_ns + thresholds.TOGETHER_NS, failure.place.time_ns - thresholds.VANISHED_NS
+    return evidence.raft_from(failure.receiver, failure.sender).within(*meanwhile) is not None
 
 
 def _recovery(failures: Sequence[Unreached], facts: ClusterFacts, evidence: Evidence) -> Place | None:
