@@ -12,8 +12,8 @@ from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Leadership, Lea
 from raft_dissect.cluster.leadership.timeouts import DQLITE, from_heartbeat
 from raft_dissect.cluster.network.evidence import Evidence, RaftLink, topology
 from raft_dissect.cluster.servers.directory import Directory
+from raft_dissect.cluster.state.backoff import reconnected_ns
 from raft_dissect.cluster.state.conclusions import concluded
-from raft_dissect.cluster.state.observer import reconnected_ns
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
 from raft_dissect.cluster.state.writes import with_estimated_writes
 from raft_dissect.cluster.timing import SLOWEST, Timing, timing

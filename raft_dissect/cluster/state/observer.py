@@ -15,22 +15,18 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.network.loss_rates import may_be_own_loss
-from raft_dissect.cluster.state.causes import STOPPED, attempts, verdict
+from raft_dissect.cluster.state.backoff import all_back_ns, reconnected_ns
+from raft_dissect.cluster.state.causes import attempts, verdict
 from raft_dissect.cluster.state.hosts import (
-    is_unreachable,
     may_lead_unseen,
-    singled_out,
-    stalls_its_peers,
-    wrongly_dialled,
 )
 from raft_dissect.cluster.state.observable import observable
-from raft_dissect.util.units import NEVER_NS
+from raft_dissect.cluster.state.observer_hosts import ObserverHosts
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, Election, Rebinding, ServerName
-    from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.causes import Episode
     from raft_dissect.cluster.state.outages import Outage
@@ -40,8 +36,6 @@ if TYPE_CHECKING:
     _Signs = Sequence[tuple[ServerName, LifeSigns]]
 
 _DIRECT = attempts("address refused", "link refused", "port refused", "port reset", "process exited")
-_BY_KERNEL = STOPPED | {"host unanswered", "link unanswered"}
-"""The outcomes that do not depend on whether the observer's process gets to run."""
 _FROM_ACTIVITY = attempts("raft answered", "link unanswered")
 """A stream counts as active throughout a gap in the capture, so that a hung server would seem to be cut off."""
 _Period = tuple[int, int]
@@ -53,20 +47,11 @@ class Observers:
     def __init__(self, outages: Sequence[Outage], facts: ClusterFacts, evidence: Evidence) -> None:
         self._rebound, self._elections, self._evidence = facts.rebindings, facts.elections, evidence
         self._vantage, self._hosts, self._leaders = facts.vantage, facts.hosts, facts.leaders
-        self._unreachable = {view.server for view in facts.hosts if is_unreachable(facts, view)}
-        self._delayed = {view.server for view in facts.hosts if view.has_slow_link}
-        """The inspected servers whose heartbeats may be so late that healthy followers request votes."""
-        self._late = {view.server for view in facts.hosts if view.reads_late or stalls_its_peers(facts, view)}
-        """The inspected servers that may not read the responses in time. Their kernels still see each packet."""
-        self._singled_out = {name for view in facts.hosts for name in singled_out(facts, view)}
+        self._own = ObserverHosts(facts, evidence)
         self._may_lead = {name for view in facts.hosts[:1] for name in may_lead_unseen(facts, view)}
-        self._misled = {name for view in facts.hosts for name in view.misled}
-        self._untested = {name for view in facts.hosts for name in wrongly_dialled(facts, view)}
-        self._unsent = {name for view in facts.hosts for name in view.attempts.unsent}
         self._stuck = {(view.server, peer) for view in facts.hosts for peer in view.unacknowledging}
         """The links on which an inspected host's kernel keeps retransmitting. A short capture may not show that."""
         self._flapping = [fault for fault in facts.link_faults if fault.is_intermittent]
-        self._cut_off = [period for view in facts.hosts if view.server == facts.vantage for period in _cut_off(view)]
         self._outages: dict[ServerName, dict[ServerName, list[Outage]]] = {}
         """By receiver and sender."""
         for outage in outages:
@@ -77,18 +62,19 @@ class Observers:
         """Return the observable part of an episode, with the outcomes for both addresses and for the observer."""
         if episode.evidence in ("host", "probe"):
             return episode  # neither depends on the capture, or on a connection that the peer opens
-        if episode.server in self._untested:
+        if episode.server in self._own.untested:
             return None
-        if episode.server in self._misled:
+        if episode.server in self._own.misled:
             return episode.observing("address rebound", "observer rebound")
-        if episode.server in self._unsent and episode.evidence == "refused" and episode.ended is None:
+        if episode.server in self._own.unsent and episode.evidence == "refused" and episode.ended is None:
             return None  # the observer's own firewall sends these resets
-        by_host = self._by_its_host(episode)  # dropped packets do not change what the host shows
+        # Dropped packets do not change what the host shows.
+        by_host = self._own.judge(episode, is_failing=episode.server in self._outages)
         if by_host and "observer unreachable" in by_host.attempts and (earlier := self._while_reached(episode)):
             return earlier
         episode = by_host or episode
         seen = episode if episode.attempts & _DIRECT else self._without_drops(episode)
-        return seen if by_host or seen is None else self._unless_cut_off(self._with_observer(seen))
+        return seen if by_host or seen is None else self._own.unless_cut_off(self._with_observer(seen))
 
     def may_lose_packets(self, name: ServerName, peers: Collection[ServerName], first: Place, last: Place) -> bool:
         """Whether a server's own packets to some peers went unanswered in a period, or left no trace on the wire."""
@@ -130,63 +116,22 @@ class Observers:
         is_given_up = "raft unanswered" in episode.attempts and end_ns - last.time_ns > evidence.timing.campaign_ns
         return last.time_ns if is_given_up else end_ns + 1
 
-    def _by_its_host(self, episode: Episode) -> Episode | None:
-        """Judge the observer of a silence by its host or its traced process; None if neither decides."""
-        name = episode.server
-        if self._late - {name} and episode.evidence == "silence" and not episode.attempts & _BY_KERNEL:
-            return _with_faulty_observer(episode)
-        if episode.ended is not None or episode.attempts & STOPPED:
-            return None
-        if any(view.server == name and view.is_loop_blocked and view.place >= episode.begun for view in self._hosts):
-            return episode._replace(evidence="silence").observing("process unanswered", "observer answered")
-        if episode.evidence == "silence" and any(view.server == name and view.attempts.unsent for view in self._hosts):
-            # Its own host drops the responses, so their absence says nothing about its process.
-            return episode._replace(attempts=episode.attempts - {"raft unanswered"}).observing("observer answered")
-        if name in self._unsent and episode.evidence in ("silence", "campaign"):
-            return _with_faulty_observer(episode)  # the requests never leave the observer's host
-        at_fault = self._unreachable | self._delayed if episode.evidence == "campaign" else self._unreachable
-        if at_fault - {name} or (name not in self._outages and self._has_exited(episode)):
-            return _with_faulty_observer(episode)
-        if name in self._singled_out and not any(name in found.servers for found in self._rebound):
-            shown = "silence" if episode.evidence == "isolated" else episode.evidence
-            return episode._replace(evidence=shown).observing("observer answered")
-        return None
-
     def _while_reached(self, episode: Episode) -> Episode | None:
         """Return the part of a host's outage that preceded the observer's own fault; None if no witness shows one.
 
         An inspection shows the present state. It says nothing about a time in which other peers were still responding.
         """
         evidence, first_ns = self._evidence, episode.place.time_ns
-        if self._vantage is None or "host unanswered" not in episode.attempts or episode.server in self._unsent:
+        if self._vantage is None or "host unanswered" not in episode.attempts or episode.server in self._own.unsent:
             return None
         last = evidence.raft_to(self._vantage).last_until(evidence.end.time_ns)
         if last is None or last.time_ns - first_ns < thresholds.BLOCKED_NS:
             return None
         seen = self._without_drops(episode._replace(ended=last))
-        seen = seen and self._unless_cut_off(self._with_observer(seen))
+        seen = seen and self._own.unless_cut_off(self._with_observer(seen))
         if seen is None or verdict(seen.attempts).cause != "host_gone":
             return None
         return seen._replace(ended=None, unwatched=seen.unwatched or last)
-
-    def _unless_cut_off(self, episode: Episode) -> Episode:
-        """Keep the observer a suspect if an outage of its own link, and the backoff after it, cover a whole episode."""
-        if not self._cut_off or episode.server == self._vantage or "address rebound" in episode.attempts:
-            return episode
-        begun_ns = episode.begun.time_ns + self._evidence.timing.pause_ns  # when the next message was due
-        until_ns = (episode.ended or self._evidence.end).time_ns
-        is_covered = any(first_ns <= begun_ns and until_ns <= last_ns for first_ns, last_ns in self._cut_off)
-        return episode._replace(attempts=episode.attempts - {"observer answered"}) if is_covered else episode
-
-    def _has_exited(self, episode: Episode) -> bool:
-        """Whether the observer's process exited before a response was overdue, and has not been started again."""
-        evidence, observer = self._evidence, self._evidence.vantage
-        last = next((event for server, event in reversed(evidence.lifecycle) if server == observer), None)
-        if observer is None or observer == episode.server or last is None or last.kind != "exited":
-            return False
-        exit_ns = last.place.time_ns
-        is_back = evidence.process(observer).starts(exit_ns + thresholds.IN_FLIGHT_NS, evidence.end.time_ns)
-        return not is_back and abs(exit_ns - episode.begun.time_ns) < evidence.timing.pause_ns
 
     def _with_observer(self, episode: Episode) -> Episode:
         evidence, name = self._evidence, episode.server
@@ -381,7 +326,7 @@ class Observers:
             dropped = self._evidence.drops.within(outage.first.time_ns - thresholds.RETRY_NS, outage.first.time_ns)
             if signs.within(first_ns, min((dropped or outage.first).time_ns - 1, last_ns)):
                 return True
-            first_ns = max(first_ns, _all_back_ns(min(outage.first, episode.begun), outage.ended))
+            first_ns = max(first_ns, all_back_ns(min(outage.first, episode.begun), outage.ended))
         return signs.within(first_ns, last_ns) is not None
 
     def _is_erratic(self, observer: ServerName, peer: ServerName, signs: LifeSigns, tested: _Period) -> bool:
@@ -435,38 +380,6 @@ class Observers:
             for host, listener, sent in evidence.requests_from_undialled()
             if listener != evidence.vantage and (last := sent.last_until(evidence.end.time_ns))
         ]
-
-
-def _with_faulty_observer(episode: Episode) -> Episode:
-    return episode._replace(attempts=episode.attempts - {"observer answered"} | {"observer unreachable"})
-
-
-def _cut_off(view: HostView) -> list[_Period]:
-    """Return the periods in which a host's link was down, or its connections may still have been in backoff."""
-    merged: list[tuple[Place, Place]] = []
-    for first, last in view.link_outages:
-        is_continued = bool(merged) and first.time_ns <= _all_back_ns(*merged[-1])
-        merged.append((merged.pop()[0] if is_continued else first, last))
-    return [(first.time_ns, _all_back_ns(first, last)) for first, last in merged]
-
-
-def reconnected_ns(begun: Place, evidence: Evidence) -> int:
-    """Return when all peers would be back, if every host fell silent for long at `begun`; otherwise 0.
-
-    An observer without a route sends nothing, so that its outage leaves no failed attempt.
-    """
-    gap = evidence.packets_of_others(()).gap_at(begun.time_ns + evidence.timing.pause_ns)
-    if gap is None or gap.until is None or gap.until.time_ns - begun.time_ns < evidence.timing.campaign_ns:
-        return 0
-    return _all_back_ns(begun, gap.until) if evidence.sees_tcp else 0
-
-
-def _all_back_ns(first: Place, ended: Place | None) -> int:
-    """Return when all peers would be back, had an outage been the observer's. Backoff lasts as long as the fault."""
-    if ended is None:
-        return NEVER_NS
-    backoff_ns = min(ended.time_ns - first.time_ns, thresholds.NEIGHBOUR_NS)
-    return ended.time_ns + max(backoff_ns, thresholds.RETRY_NS)
 
 
 def _drew_an_error(outage: Outage) -> bool:

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.intervals import between
+from raft_dissect.cluster.state.backoff import reconnected_ns
 from raft_dissect.cluster.state.campaigns import campaigning, is_spare, until_reached
 from raft_dissect.cluster.state.causes import Episode, attempts
 from raft_dissect.cluster.state.delivery import Delivery
 from raft_dissect.cluster.state.observable import observable
-from raft_dissect.cluster.state.observer import reconnected_ns
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.timing import SLOWEST, timing
 from raft_dissect.observed.life_signs import SilentPeriod
