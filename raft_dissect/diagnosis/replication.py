@@ -59,15 +59,17 @@ def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _leader_stopped(catch_up: CatchUp, facts: ClusterFacts) -> Place | None:
-    """Return when the leader of a catch-up stopped or was cut off. The time since then is not the follower's fault."""
+    """Return when the leader of a catch-up stopped, was cut off or was replaced. No later time counts."""
     own = [found for found in facts.leaders if (found.leader, found.term) == (catch_up.leader, catch_up.term)]
-    if not own and any(found.term > catch_up.term for found in facts.leaders):
-        return catch_up.place  # these requests were queued before the capture
+    later = [found for found in facts.leaders if found.term >= catch_up.term and found not in own]
+    if later and not own:
+        return catch_up.place  # the rejections have the follower's term, so they answer a deposed leader
     latest = ((sent.leader, sent.follower, sent.outcome) for sent in facts.snapshots[-1:])
     is_queued = (catch_up.leader, catch_up.follower, "in_progress") in latest  # heartbeats wait behind a snapshot
     ends = [found.last for found in own if found.ended or (found.ended_by != "capture_end" and not is_queued)]
-    outages = (found for found in facts.absences if found.server == catch_up.leader and found.ended is None)
-    return min((*ends, *(found.begun for found in outages)), default=None)
+    ends += [found.first for found in later]
+    ends += [found.begun for found in facts.absences if found.server == catch_up.leader and found.ended is None]
+    return min(ends, default=None)
 
 
 def _least_ns(catch_up: CatchUp, facts: ClusterFacts) -> int:
