@@ -32,9 +32,7 @@ def stalled_commits(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding
         if awaits_leader(members, acknowledged):
             detail = "enough followers acknowledged it" if acknowledged else "it is the only voter"
             yield _finding(stall, detail, [stall.leader], _check_disks(stall, [stall.leader]))
-        elif not members.may_need(len(members.voters) - 1 - len(followers)) and not _may_lack_quorum(
-            stall, members, facts
-        ):
+        elif _has_quorum(stall, members, followers, facts):
             detail = f"{servers(awaited)} did not acknowledge it" if awaited else ""
             yield _finding(stall, detail, awaited, _check_paths(stall, awaited, facts) or _check_disks(stall, awaited))
 
@@ -50,11 +48,13 @@ def voters_in_stall(facts: ClusterFacts, stall: CommitStall) -> Quorum:
     return members._replace(voters=tuple(name for name in members.voters if name in (stall.leader, facts.vantage)))
 
 
-def _may_lack_quorum(stall: CommitStall, members: Quorum, facts: ClusterFacts) -> bool:
-    """Whether unseen voters may be missing. Only a commit, or a leader that does not step down, rules that out."""
-    is_committed = stall.ended not in (None, stall.last)
+def _has_quorum(stall: CommitStall, members: Quorum, followers: Collection[ServerName], facts: ClusterFacts) -> bool:
+    """Whether enough voters responded during a stall. For unseen ones, a commit or a lasting leader shows it."""
     has_stayed = stall.last.time_ns - stall.begun.time_ns >= facts.timing.campaign_ns
-    return not (members.shows_all or is_committed or has_stayed)
+    if members.may_need(len(members.voters) - 1 - len(followers)):
+        # Load can hide slow timers, so the leader may yet step down if no follower is seen to respond.
+        return has_stayed and bool(followers) and not members.lacking
+    return members.shows_all or has_stayed or stall.ended not in (None, stall.last)
 
 
 def awaits_leader(members: Quorum, acknowledged: Collection[ServerName]) -> bool:
@@ -65,8 +65,8 @@ def awaits_leader(members: Quorum, acknowledged: Collection[ServerName]) -> bool
 
 def _responds(name: ServerName, stall: CommitStall, facts: ClusterFacts, evidence: Evidence) -> bool:
     """Whether a follower's responses reached the leader during a stall. Its own system calls do not show that."""
-    faults = (fault for fault in facts.link_faults if name in fault[:2] and fault.place <= stall.last)
-    if any((fault.ended or stall.last) >= stall.begun for fault in faults):
+    faults = (fault for fault in facts.link_faults if {*fault[:2]} == {name, stall.leader})
+    if any(fault.place <= stall.last and (fault.ended or stall.last) >= stall.begun for fault in faults):
         return False
     if facts.absences_of(name, stall.begun, stall.last) or not (facts.sees_tcp or facts.vantage == stall.leader):
         return False

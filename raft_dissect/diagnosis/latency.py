@@ -152,7 +152,10 @@ def _is_sustained(facts: ClusterFacts, run: SlowStores) -> bool:
     spans += [(found.place, None) for found in facts.backlogs if found.follower == run.follower]
     is_disturbed = any(first <= run.sustained and (last is None or last >= run.first) for first, last in spans)
     pairs = (found for found in facts.replication if (found.leader, found.follower) == (run.leader, run.follower))
-    return not is_disturbed and not any(worked_off_backlog(facts, found) or _is_usual(run, found) for found in pairs)
+    is_measured = run.leader in dict(facts.client_latencies)  # only the clients' own latency overrules a run
+    return not is_disturbed and not any(
+        worked_off_backlog(facts, found) or (is_measured and _is_usual(run, found)) for found in pairs
+    )
 
 
 def _is_usual(run: SlowStores, pair: ReplicationFact) -> bool:

@@ -98,7 +98,7 @@ def _stale_wait(request: _Request, facts: ClusterFacts, evidence: Evidence) -> _
     until = until if is_open else _earliest(until, _reconnection(request.client.host, leader, evidence))
     if not (request.is_read and is_open) and (until or _write_ends_wait(request, leader, facts, evidence)):
         resumed = _writes(leader, facts, evidence).first_from(leader.first.time_ns + TOGETHER_NS * facts.estimated)
-        if resumed is None:
+        if resumed is None and not (until and _has_committed(leader, facts)):
             return None  # nothing shows that the clients had anything to write
         until = _earliest(until, resumed)
     until = until if acting else _earliest(until, leader.last)  # without a leader, a client misses nothing by waiting
@@ -124,6 +124,11 @@ def _earliest(*places: Place | None) -> Place | None:
 
 def _writes(leader: Leadership, facts: ClusterFacts, evidence: Evidence) -> LifeSigns:
     return evidence.sent_large(leader.leader) if facts.estimated else evidence.writes
+
+
+def _has_committed(leader: Leadership, facts: ClusterFacts) -> bool:
+    """Whether a leader has committed more than its barrier entry. A follower sees that, but not the clients' writes."""
+    return facts.last_commit is not None and facts.last_commit.time_ns > leader.first.time_ns + TOGETHER_NS
 
 
 def _is_written(leader: Leadership, facts: ClusterFacts, evidence: Evidence) -> bool:

@@ -59,10 +59,8 @@ def test_a_follower_that_had_no_route_to_its_leader():
 
 def test_a_host_that_was_switched_off_before_the_observer_got_a_firewall():
     """At the leader. Its own port is blocked 13 s after 10.77.1.1 went off, so it cannot tell whether that is back."""
-    findings = analyze(TEST_DATA / "services/gone-then-own-firewall.pcapng.xz").findings
-    assert [(found.servers[0], found.may_continue) for found in findings if found.kind == "server_gone"] == [
-        ("10.77.1.1", True)
-    ]
+    (finding,) = _findings("gone-then-own-firewall", "server_gone")
+    assert (finding.servers[0], finding.may_continue) == ("10.77.1.1", True)
 
 
 def test_a_slow_follower_whose_leader_was_then_paused_and_replaced():
@@ -77,6 +75,34 @@ def test_no_leader_between_a_crashed_one_and_that_of_the_next_term():
     """At one of seven members, which sees too few vote requests to rule out another leader by them."""
     alarms = diagnosed(23103, "at6.wire.whole").alarms
     assert [bool(found["ended"]) for found in alarms if found["kind"] == "no_leader"] == [True]
+
+
+def test_a_follower_whose_own_capture_has_so_many_slow_writes_that_they_are_usual():
+    """Each write of 10.77.0.3 is delayed by 900 ms. It sees no other follower with which to compare its median."""
+    assert [found.servers[0] for found in _findings("slow-follower.own", "slow_follower")] == ["10.77.0.3"]
+
+
+def test_a_stalled_commit_after_a_promotion_and_a_fault_between_two_followers():
+    """At a follower. The writes of the leader fail with EIO, a stand-by is killed, and fd77::1 gets a firewall."""
+    assert [found.ended for found in _findings("stalled-commit.promotion", "commits_stalled")] == [None]
+
+
+def test_a_client_that_waited_for_an_unplugged_leader_and_has_reconnected():
+    """At a follower, which sees the new leader's commits, but not the writes of its clients."""
+    (finding,) = _findings("clients-reconnect.follower", "stale_clients")
+    assert finding.ended is not None
+    assert "[fd77::2]:" in finding.text
+
+
+def test_a_peer_that_rejected_connections_before_the_observer_began_to_drop_them():
+    """At the leader. fd77::1 rejects them with ICMPv6, until 12 s later no attempt leaves the leader's host."""
+    (finding,) = _findings("rejected-then-own-firewall", "firewall")
+    assert (bool(finding.ended), finding.may_continue) == (True, True)
+    assert "ICMP errors from fd77::1" in finding.text
+
+
+def _findings(name, kind):
+    return [found for found in analyze(TEST_DATA / f"services/{name}.pcapng.xz").findings if found.kind == kind]
 
 
 def _alarms(name):

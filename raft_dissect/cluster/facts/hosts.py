@@ -7,7 +7,7 @@ from typing import Literal, NamedTuple
 from raft_dissect.cluster.facts.network import Unreached
 from raft_dissect.cluster.facts.servers import ServerName
 from raft_dissect.cluster.thresholds import BLOCKED_NS
-from raft_dissect.util.addresses import is_loopback
+from raft_dissect.util.addresses import is_loopback, split
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Member, Place
 from raft_dissect.values.host import (
@@ -105,6 +105,8 @@ class Attempts(NamedTuple):
         A rule that resets a peer's packets also resets its SYN-ACKs, so that the server's own attempts time out.
         """
         peer = lost.receiver
+        if lost.kind == "rejected" and lost.by == split(lost.address)[0]:
+            return False  # the peer's own host has answered, so this attempt preceded any local rule
         was_rejected = peer in self.rejected_locally and lost.place <= (self.rejected_until or lost.place)
         is_reset = self.is_resetting and peer in self.failing and lost.kind == "unanswered"
         is_filtered = peer in self.filtered and lost.kind in ("unanswered", "unacknowledged")

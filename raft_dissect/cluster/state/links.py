@@ -46,11 +46,18 @@ def link_faults(facts: ClusterFacts, failed: Sequence[Outage], evidence: Evidenc
     failed = [outage for outage in failed if not any(_is_unrouted(outage, facts, view) for view in facts.hosts)]
     losses = lossy_links(facts, evidence)
     blocked = [until_overheard(fault, facts, evidence) for fault in _blocked_links(facts, failed, losses, evidence)]
+    blocked = [_until_unsent(fault, facts) for fault in blocked]
     blocked = [fault._replace(kind="blocked") if _may_lack_acks(fault, blocked) else fault for fault in blocked]
     found = (*losses, *blocked)
     found = tuple(fault._replace(is_selective=True) if _passes_probes(fault, facts) else fault for fault in found)
     faults = [fault for fault in found if not any(_is_misaddressed(fault, doubt) for doubt in facts.rebindings)]
     return tuple(sorted(with_forgotten(faults, facts.unreached, evidence), key=lambda fault: fault.place))
+
+
+def _until_unsent(fault: LinkFault, facts: ClusterFacts) -> LinkFault:
+    """End a fault with its last evidence, if the sender's host has since stopped the attempts that would test it."""
+    is_unsent = any(view.server == fault.sender and fault.receiver in view.attempts.unsent for view in facts.hosts)
+    return fault._replace(ended=fault.last, may_continue=True) if is_unsent and not fault.ended else fault
 
 
 def _may_lack_acks(fault: LinkFault, faults: Iterable[LinkFault]) -> bool:
