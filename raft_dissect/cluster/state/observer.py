@@ -17,9 +17,7 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.network.loss_rates import may_be_own_loss
 from raft_dissect.cluster.state.backoff import all_back_ns, reconnected_ns
 from raft_dissect.cluster.state.causes import attempts, verdict
-from raft_dissect.cluster.state.hosts import (
-    may_lead_unseen,
-)
+from raft_dissect.cluster.state.hosts import may_lead_unseen
 from raft_dissect.cluster.state.observable import observable
 from raft_dissect.cluster.state.observer_hosts import ObserverHosts
 
