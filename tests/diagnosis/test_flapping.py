@@ -67,3 +67,8 @@ def test_a_peer_whose_link_to_the_observer_flaps_is_no_witness_against_another()
     found = line("port-flaps.own-candidate")
     assert found.startswith("unknown: no leader is visible from server 10.77.0.2")
     assert "hung" not in found
+
+
+def test_a_brief_loss_of_carrier_does_not_hide_a_firewall_that_outlasts_it():
+    """At the leader, whose link is down for 0.3 s just as 10.77.0.2 begins to drop the packets to its port."""
+    assert "server 10.77.0.2 is behind a firewall" in line("carrier-blip-and-firewall")

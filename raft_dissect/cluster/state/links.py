@@ -80,8 +80,11 @@ def _is_unrouted(outage: Outage, facts: ClusterFacts, view: HostView) -> bool:
     ends = outage.sender, outage.receiver
     if view.server not in ends:
         return False
-    if view.had_no_link(outage.first):
-        return True
+    if (
+        view.had_no_link(outage.first)
+        and outage.last.time_ns < view.link_outages[-1][1].time_ns + thresholds.BACKOFF_NS
+    ):
+        return True  # failures that go on for longer have a cause of their own
     peers, restored = view.missing_routes.peers, view.missing_routes.ended
     if restored is not None and (outage.ended is not None or outage.last < restored):
         return outage.first < restored and any(end in peers for end in ends)
