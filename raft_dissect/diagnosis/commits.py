@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.writes import is_queueing
 from raft_dissect.cluster.thresholds import FAILING_NS
+from raft_dissect.cluster.timing import SLOWEST, timing
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.words import seconds_between, server, servers
 from raft_dissect.util.units import duration
@@ -50,11 +51,11 @@ def voters_in_stall(facts: ClusterFacts, stall: CommitStall) -> Quorum:
 
 def _has_quorum(stall: CommitStall, members: Quorum, followers: Collection[ServerName], facts: ClusterFacts) -> bool:
     """Whether enough voters responded during a stall. For unseen ones, a commit or a lasting leader shows it."""
-    has_stayed = stall.last.time_ns - stall.begun.time_ns >= facts.timing.campaign_ns
+    led_ns = stall.last.time_ns - stall.begun.time_ns
     if members.may_need(len(members.voters) - 1 - len(followers)):
-        # Load can hide slow timers, so the leader may yet step down if no follower is seen to respond.
-        return has_stayed and bool(followers) and not members.lacking
-    return members.shows_all or has_stayed or stall.ended not in (None, stall.last)
+        # Load can hide slow timers, so only the upper bound shows that the leader would have stepped down.
+        return not members.lacking and led_ns >= timing(facts.election_timeout_bounds[1] or SLOWEST).campaign_ns
+    return members.shows_all or led_ns >= facts.timing.campaign_ns or stall.ended not in (None, stall.last)
 
 
 def awaits_leader(members: Quorum, acknowledged: Collection[ServerName]) -> bool:

@@ -99,3 +99,8 @@ def test_a_leader_that_was_seen_paused_does_not_point_at_its_writers():
 def test_a_stand_by_does_not_charge_a_lost_quorum_to_the_leaders_disk():
     """Of six members, both following voters have failed. The stand-by sees only the leader, and dials one of them."""
     assert not stalls(str(TEST_DATA / "reported/quorum-lost.at-standby.pcap.xz"))
+
+
+def test_a_leader_with_slow_timers_may_outlast_its_quorum_for_many_seconds():
+    """Two of four voters hang. The writes hide that the election timeout is 10.5 s, and the leader is healthy."""
+    assert not stalls(str(TEST_DATA / "reported/quorum-lost.slow-timers.pcapng.xz"))
