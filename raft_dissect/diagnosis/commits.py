@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.state.writes import is_queueing
 from raft_dissect.cluster.thresholds import FAILING_NS
-from raft_dissect.cluster.timing import SLOWEST, timing
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.words import seconds_between, server, servers
 from raft_dissect.util.units import duration
@@ -53,8 +52,8 @@ def _has_quorum(stall: CommitStall, members: Quorum, followers: Collection[Serve
     """Whether enough voters responded during a stall. For unseen ones, a commit or a lasting leader shows it."""
     led_ns = stall.last.time_ns - stall.begun.time_ns
     if members.may_need(len(members.voters) - 1 - len(followers)):
-        # Load can hide slow timers, so only the upper bound shows that the leader would have stepped down.
-        return not members.lacking and led_ns >= timing(facts.election_timeout_bounds[1] or SLOWEST).campaign_ns
+        # A lost quorum is plausible, so the leader must have outlasted any timeout that it may have.
+        return not members.lacking and led_ns >= facts.slowest_timing.campaign_ns
     return members.shows_all or led_ns >= facts.timing.campaign_ns or stall.ended not in (None, stall.last)
 
 

@@ -6,7 +6,6 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.reinstalled import ignored_rejections, ignored_since
-from raft_dissect.cluster.timing import SLOWEST, timing
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.words import SAFE_REJOIN, seconds_between, server
 from raft_dissect.util.units import SECOND_NS, counted, duration
@@ -77,8 +76,7 @@ def _least_ns(catch_up: CatchUp, facts: ClusterFacts) -> int:
 
     After a single rejection, the leader may just await its next heartbeat, whose interval a busy cluster hides.
     """
-    pause_ns = timing(facts.election_timeout_bounds[1] or SLOWEST).pause_ns
-    return _CATCH_UP_NS if catch_up.rejections > 1 else max(_CATCH_UP_NS, pause_ns)
+    return _CATCH_UP_NS if catch_up.rejections > 1 else max(_CATCH_UP_NS, facts.slowest_timing.pause_ns)
 
 
 def lost_entries(facts: ClusterFacts) -> Iterator[Finding]:

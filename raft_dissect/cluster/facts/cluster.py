@@ -33,7 +33,7 @@ from raft_dissect.cluster.facts.replication import (
 from raft_dissect.cluster.facts.servers import Incompatibility, ServerFact, ServerName, TwoHosts
 from raft_dissect.cluster.leadership.timeouts import C_RAFT
 from raft_dissect.cluster.thresholds import STARTING_NS
-from raft_dissect.cluster.timing import Timing, timing
+from raft_dissect.cluster.timing import SLOWEST, Timing, timing
 from raft_dissect.util.reprs import brief, counts
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Place
@@ -146,6 +146,11 @@ class ClusterFacts(NamedTuple):
     def timing(self) -> Timing:
         """The heartbeat interval, and the durations that follow from the cluster's timers."""
         return timing(self.election_timeout_seconds)
+
+    @property
+    def slowest_timing(self) -> Timing:
+        """The durations for the slowest timers that fit the capture. Writes replace heartbeats, and so hide them."""
+        return timing(self.election_timeout_bounds[1] or SLOWEST)
 
     @property
     def configuration(self) -> ConfigurationFact | None:
