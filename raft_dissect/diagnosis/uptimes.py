@@ -23,12 +23,13 @@ _RELATED_SECONDS = 8 * 3600
 
 def restart_loop(view: HostView) -> Description | None:
     """Describe the local server's restart loop, if it is in one. The summary lacks its subject."""
-    if view.facts.recent_starts > 1:
-        return Description(
-            "is in a restart loop", f"it started {view.facts.recent_starts} times within {RECENT_SECONDS} s"
-        )
+    starts = view.facts.recent_starts
+    if starts >= LEAST_EPISODES:
+        return Description("is in a restart loop", f"it started {starts} times within {RECENT_SECONDS} s")
     if series := _series(view, YOUNG_SECONDS):
         return Description(f"is in a restart loop ({len(series)} restarts in {_span(view, series)})")
+    if starts > 1:  # an operator who restarts a server that has just started looks the same
+        return Description(f"started twice within {RECENT_SECONDS} s, and may be in a restart loop")
     return None
 
 

@@ -243,6 +243,11 @@ def test_each_fault_of_a_host_is_one_finding(capture, facts, packets, kinds):
     assert health(capture(facts, packets))["findings"] == kinds
 
 
+@pytest.mark.parametrize(("starts", "verdict"), [(2, "may be in a restart loop"), (3, "is in a restart loop")])
+def test_one_restart_soon_after_a_start_proves_no_loop(capture, starts, verdict):
+    assert verdict in run("health", capture(host(2, recent_starts=starts))).out
+
+
 def test_a_working_voter_is_not_stopped_without_a_precondition(capture):
     path = capture(host(2, unusable_file="cluster.yaml"), FOLLOWING)
     assert "stop" not in run("health", path).out
