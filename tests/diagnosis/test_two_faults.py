@@ -427,6 +427,13 @@ def test_a_firewall_at_one_peer_does_not_explain_the_resets_on_the_link_to_anoth
     assert "connections between servers node5.lab.test and node2.lab.test were closed or reset" in line
 
 
+def test_a_late_retransmission_over_a_link_that_has_just_worked_shows_no_firewall():
+    """At 10.77.0.1. The switch port of 10.77.0.3 flaps, and accepts a connection 1.5 s before the only failure."""
+    line = run("health", path("peer-port-flaps")).out
+    assert "server 10.77.0.3 is unreachable" in line
+    assert "the other direction works" not in line
+
+
 def test_a_peer_whose_link_flaps_is_not_said_to_be_behind_a_firewall():
     """At LXD's leader. The link of node3 is down for 4 s of every 6 s."""
     assert "server node3 cannot be reached from server node2" in run("health", path("peer-link-flaps")).out

@@ -223,7 +223,14 @@ def _is_up(outage: Outage, evidence: Evidence) -> bool:
     first = outage.failures[0]
     is_older = (first.kind == "unacknowledged" and first.times == 1) or is_in_backoff(first, evidence)
     dropped = evidence.drops.last_until(first.place.time_ns)
-    return is_older and packets.within(dropped.time_ns if dropped else 0, first.place.time_ns) is not None
+    before = dropped.time_ns if dropped else 0, first.place.time_ns
+    return is_older and packets.within(*before) is not None and not _had_recovered(outage, before, evidence)
+
+
+def _had_recovered(outage: Outage, period: tuple[int, int], evidence: Evidence) -> bool:
+    """Whether a link accepted a connection in a period. That ends an earlier outage, unless only large packets fail."""
+    accepted = evidence.at_port(outage.receiver, "accepted", outage.sender).within(*period)
+    return accepted is not None and not (are_large(outage.failures) or is_size_unknown(outage.failures))
 
 
 def _is_overheard(outage: Outage, evidence: Evidence) -> bool:
