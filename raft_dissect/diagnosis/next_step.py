@@ -125,6 +125,16 @@ def just_back(facts: ClusterFacts, findings: Sequence[Finding], said: Collection
         yield Step(f"{servers(names)} {verb} down recently", f"check {logs}, unless a restart was planned")
 
 
+def not_seen_to_recover(findings: Sequence[Finding]) -> Iterator[Step]:
+    """Name the outages that the capture could no longer observe, unless their server has an ongoing fault."""
+    named = {name for finding in findings if is_ongoing(finding) for name in finding.servers[:1]}
+    for finding in (found for found in findings if found.may_continue and found.severity != "note"):
+        kind = KINDS[finding.kind]
+        if kind.tracks_end and not kind.of_cluster and kind.subject != "peers" and finding.servers[0] not in named:
+            named.add(finding.servers[0])
+            yield Step(joined(", and ", (finding.summary, "no recovery was seen")), finding.action)
+
+
 def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
     """Return the findings that leave the state as it is, but may explain the operator's trouble; one of each kind.
 

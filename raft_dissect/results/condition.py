@@ -25,7 +25,16 @@ from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import peer_routes, stuck_connections, unusual_paths
 from raft_dissect.diagnosis.kinds import KINDS, affected, is_ongoing, rank
 from raft_dissect.diagnosis.load import burdens
-from raft_dissect.diagnosis.next_step import capture_at, clues, is_stuck, just_back, next_steps, remarks, slow_path
+from raft_dissect.diagnosis.next_step import (
+    capture_at,
+    clues,
+    is_stuck,
+    just_back,
+    next_steps,
+    not_seen_to_recover,
+    remarks,
+    slow_path,
+)
 from raft_dissect.diagnosis.partitions import shared_path
 from raft_dissect.diagnosis.upgrades import unaccounted_members
 from raft_dissect.diagnosis.uptimes import short_uptimes
@@ -246,7 +255,7 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
         gap = next((gap for gap in facts.leaderless if gap.ended_by == "capture_end"), None)
         since = facts.leader_unknown[-1].first if gap is None else None if gap.begins else gap.first
         stuck = tuple(hint.text for view in facts.hosts for hint in stuck_connections(view, facts.still_missing))
-        step = _joined((*steps, *to_missing_voters(facts, found.members), *_returned(facts, findings)))
+        step = _joined((*steps, *to_missing_voters(facts, found.members), *_earlier_outages(facts, findings)))
         return known._replace(since=since, next_step=step or "wait for the next election", remarks=stuck)
     if found.leader is None and any(is_broken_voter(facts, view, findings) for view in facts.hosts):
         statement = "a majority of the voters responds, but no leader is visible from this member"
@@ -286,7 +295,7 @@ def _leader_unknown(
         warnings.append(Step("this member sees no leader", ""))
     ignored, mute = ignored_requests(facts, findings, steps), unanswered_candidates(facts, findings)
     if steps:
-        hidden = [*ignored, *mute, *_returned(facts, findings)]
+        hidden = [*ignored, *mute, *_earlier_outages(facts, findings)]
     elif hints or any(map(is_ongoing, findings)):  # these are more specific than a mere silence
         hidden = [Step("", advice)]
     else:
@@ -313,7 +322,7 @@ def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool
     if has_fault:
         named = {name for finding in filter(is_ongoing, findings) for name in finding.servers}
         broken = broken_connection(facts, [name for name in voters_of(facts) if name not in named])
-        recent = broken, *_returned(facts, findings)
+        recent = broken, *_earlier_outages(facts, findings)
         steps = *slow_path(facts, findings), unexplained_delay(facts, findings), unaccounted_members(facts), *recent
         own = *_just_over(facts, findings), *(misdirected(facts, view) for view in facts.hosts)
         texts = [step.text for step in (*steps, *own) if step]
@@ -323,9 +332,9 @@ def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool
     return [*_slow_followers(facts, findings), *clues(facts, findings), *(step.text for step in returned)]
 
 
-def _returned(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:
-    """Name the servers that have returned during a check of the hosts. Another fault must not hide a restart loop."""
-    return [*just_back(facts, findings)] if facts.hosts else []
+def _earlier_outages(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:
+    """Return what another fault must not hide: outages that may last, and restarts during a check of the hosts."""
+    return [*not_seen_to_recover(findings), *(just_back(facts, findings) if facts.hosts else ())]
 
 
 def _just_over(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:

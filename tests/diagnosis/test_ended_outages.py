@@ -101,6 +101,18 @@ def test_a_peer_that_rejected_connections_before_the_observer_began_to_drop_them
     assert "ICMP errors from fd77::1" in finding.text
 
 
+@pytest.mark.parametrize(
+    ("name", "outage"),
+    [
+        ("gone", "server 10.77.1.1 was unreachable"),
+        ("rejected", "rejected traffic from server fd77::3 to server fd77::1"),
+    ],
+)
+def test_the_observers_own_firewall_does_not_hide_the_earlier_outage_of_a_peer(name, outage):
+    line = run("health", str(TEST_DATA / f"services/{name}-then-own-firewall.pcapng.xz")).out
+    assert any(outage in clause and "no recovery was seen" in clause for clause in line.split(";"))
+
+
 def _findings(name, kind):
     return [found for found in analyze(TEST_DATA / f"services/{name}.pcapng.xz").findings if found.kind == kind]
 
