@@ -142,6 +142,19 @@ def test_the_successor_is_found_if_proc_hides_it(host: Host, monkeypatch: pytest
     assert host.events() == ["exited", "started", 3]
 
 
+def test_a_hidden_server_with_the_same_address_in_another_namespace_is_no_successor(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first = host.start(OWN)
+    host.follow(first)
+    monkeypatch.setattr(succession, "network_id", lambda _: None)
+    first.kill()
+    with networks.new_namespace():
+        networks.ip(f"address add {OWN}/32 dev lo")
+        host.start(OWN, dials=2)
+    assert host.events() == ["exited"]
+
+
 def test_a_successor_that_cannot_be_traced_causes_a_warning(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(succession, "_CHECK_SECONDS", 0.0)
     first = host.start()

@@ -17,6 +17,7 @@ from raft_dissect.capture.process_records import is_loopback
 from raft_dissect.capture.processes.finding import (
     TCP_TABLES,
     WILDCARDS,
+    is_running,
     network_id,
     parse_tcp_table,
     socket_address,
@@ -55,6 +56,8 @@ class _Candidate:
     size: int = 0
     has_bound: bool = False
     """Whether it has bound the server's address, in the server's network namespace."""
+    unconfirmed: tuple[int, Address] | None = None
+    """A socket with the server's address whose namespace is not known yet, and that address."""
 
 
 class Succession:
@@ -121,7 +124,10 @@ class Succession:
         candidate.size += event.size + _EVENT_BYTES
         address = socket_address(event.data) if event.kind == Kind.BOUND else None
         if address is not None and self._is_own(address):
-            candidate.has_bound = self._shares_network(event.process, address)
+            candidate.unconfirmed = event.socket, address
+        if candidate.unconfirmed is not None and _shows_network(event, candidate.unconfirmed[0]):
+            candidate.has_bound = self._shares_network(event.process, candidate.unconfirmed[1])
+            candidate.unconfirmed = None
             if not candidate.has_bound:
                 self._reject(event.process)
         elif candidate.size > _MAX_HELD:
@@ -154,9 +160,11 @@ class Succession:
         network = network_id(pid)
         if network is not None:
             return network == self._network
-        # The process has already exited, or /proc hides it. A routable address exists in only one namespace.
+        if self._pid is not None:
+            return False
+        # If the process has already exited, only its address is left. Few hosts have it in two namespaces.
         is_routable = bound[0] not in WILDCARDS and not is_loopback(bound[0])
-        return self._pid is None and ((is_routable and bound in self._server.listeners) or self._is_listening())
+        return self._is_listening() or (is_routable and bound in self._server.listeners and not is_running(pid))
 
     def _is_listening(self) -> bool:
         """Whether any process in the server's network namespace listens at the server's address."""
@@ -180,3 +188,9 @@ class Succession:
                 f"warning: the address of {self._server.name} is in use again, but the new process is not traced, "
                 "so only its packets are captured; restart this command"
             )
+
+
+def _shows_network(event: SocketEvent, socket: int) -> bool:
+    """Whether a process's namespace can be decided now. If /proc hides the process, only its listener shows that."""
+    is_listening = (event.kind, event.socket) == (Kind.LISTENING, socket)
+    return is_listening or network_id(event.process) is not None or not is_running(event.process)
