@@ -234,7 +234,7 @@ def _inferred_steps(facts: ClusterFacts, health: Health, findings: Sequence[Find
     if health.leader is not None or health.state == "no_leader":  # otherwise they may be why no leader is visible
         lasting = [finding for finding in lasting if not _affects_only_non_voters(finding, members)]
     if health.state == "no_leader":
-        return tuple(_towards_a_leader(members, lasting))
+        return _towards_a_leader(facts, members, lasting, findings)
     if any(KINDS[finding.kind].subject == "peers" for finding in lasting):
         step = Step(lasting[0].summary if health.leader else "", lasting[0].action)
         return (step,) if facts.link_faults or health.state in ("healthy", "degraded") else ()
@@ -284,15 +284,20 @@ def _intermittent(facts: ClusterFacts, members: Quorum, findings: Sequence[Findi
             yield Step(f"{server(name)} keeps going missing ({len(episodes)} times in {span})", actions[name])
 
 
-def _towards_a_leader(members: Quorum, lasting: Sequence[Finding]) -> Iterator[Step]:
-    """Yield the action for the main cause of a lost leader, and for a missing voter that it does not cover."""
+def _towards_a_leader(
+    facts: ClusterFacts, members: Quorum, lasting: Sequence[Finding], findings: Sequence[Finding]
+) -> tuple[Step, ...]:
+    """Return the voters to bring back or, if too few are known to be missing, every fault that may cost the quorum."""
     if members.lacking or len(members.missing) > 1:
-        yield _restore(members)
-    elif lasting:
-        kind = KINDS[lasting[0].kind]
-        yield Step(kind.headline or ("" if kind.of_cluster else lasting[0].summary), lasting[0].action)
-        if members.missing and {absence.server for absence in members.missing} != {*lasting[0].servers}:
-            yield _restore(members)
+        return (_restore(members),)
+    outage = next((found for found in lasting if found.kind == "no_leader"), None)
+    causes = [found._replace(effects=()) for found in lasting if found is not outage]  # the outage is their effect
+    steps = tuple(dict.fromkeys(_steps_by_cause(facts, members._replace(behind=()), causes, findings)))
+    if outage is None or any(KINDS[found.kind].subject != "absence" for found in causes):
+        return steps
+    if steps and {absence.server for absence in members.missing} == {*outage.servers}:
+        return steps[0]._replace(action=outage.action), *steps[1:]
+    return Step("", outage.action), *steps
 
 
 def _faults(

@@ -101,5 +101,5 @@ def test_a_lost_leader_is_explained_by_a_missing_voter_and_a_blocked_link():
     report = analyze(next(TEST_DATA.glob("drills/12001-*/at1.wire.arrival1.pcap.xz")))
     (found,) = conditions(report)
     assert "10.77.0.2 is unreachable, and traffic between" in report.root_causes[0].text
-    assert found.next_step.startswith("check the firewalls")
-    assert found.next_step.endswith("bring back server 10.77.0.2")
+    assert "server 10.77.0.2 is unreachable: check its host" in found.next_step
+    assert "check its firewall" in found.next_step

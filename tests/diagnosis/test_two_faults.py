@@ -427,6 +427,13 @@ def test_a_firewall_at_one_peer_does_not_explain_the_resets_on_the_link_to_anoth
     assert "connections between servers node5.lab.test and node2.lab.test were closed or reset" in line
 
 
+def test_the_line_without_a_leader_names_both_faults():
+    """At LXD's node2. node1 is paused, and the firewall of the leader, node3, rejects connections."""
+    line = run("health", path("hung-and-rejecting")).out
+    assert line.startswith("no leader")
+    assert ("server node1 is hung" in line, "server node3 rejects the connections" in line) == (True, True)
+
+
 def test_a_late_retransmission_over_a_link_that_has_just_worked_shows_no_firewall():
     """At 10.77.0.1. The switch port of 10.77.0.3 flaps, and accepts a connection 1.5 s before the only failure."""
     line = run("health", path("peer-port-flaps")).out
