@@ -27,6 +27,7 @@ _STALL_SECONDS = 5.0
 _OTHER_HOST = (
     "If it is listening, check its firewall, and whether another host has its address (`-i IFACE` shows that)."
 )
+CHECK_SHUTDOWN = "check whether its host was shut down or is rebooting, then its link"
 _KINDS: dict[AbsenceKind, str] = {
     "down": "server_down",
     "gone": "server_gone",
@@ -165,9 +166,12 @@ def seconds_of(facts: ClusterFacts, absence: Absence) -> float:
 def _down(facts: ClusterFacts, absence: Absence) -> tuple[str, Advice]:
     name = server(absence.server)
     evidence = {
-        "refused": f"its host refuse{'d' if absence.ended else 's'} connections",
+        "refused": f"its host refuse{'d' if absence.ended or absence.vanished else 's'} connections",
         "exited": "the watched process exited",
     }.get(absence.evidence, "it closed all its connections")
+    if absence.vanished is not None:
+        silence = duration(seconds_between(absence.vanished, facts.end or absence.vanished))
+        return f"{evidence}, and its address has been unreachable for {silence}", Advice(CHECK_SHUTDOWN)
     if absence.ended is not None:
         return evidence, Advice(f"check the log of {name} from just before it stopped")
     follow_up = "If it does not start, run `sudo raft-dissect disk` there."

@@ -13,7 +13,7 @@ from raft_dissect.diagnosis.blocked import exclusions, for_overflow, rejections_
 from raft_dissect.diagnosis.findings import Step
 from raft_dissect.diagnosis.hints import host_hints, slow_peers
 from raft_dissect.diagnosis.kinds import KINDS, is_ongoing
-from raft_dissect.diagnosis.missing import rejection_before
+from raft_dissect.diagnosis.missing import CHECK_SHUTDOWN, rejection_before
 from raft_dissect.diagnosis.partitions import for_router_resets
 from raft_dissect.diagnosis.words import bring_back, server, servers
 from raft_dissect.util.references import joined
@@ -202,7 +202,7 @@ def _restore(members: Quorum) -> Step:
     """Say what is wrong with the missing voters. If all are down, the advice to start them says it."""
     by_kind: dict[AbsenceKind, list[ServerName]] = {}
     for absence in sorted(members.missing, key=lambda absence: str(absence.server)):
-        by_kind.setdefault(absence.kind, []).append(absence.server)
+        by_kind.setdefault(absence.present_kind, []).append(absence.server)
     states = (
         f"{servers(names)} {'are' if names[1:] else 'is'} {_ABSENCES[kind].fault.removeprefix('is ')}"
         for kind, names in by_kind.items()
@@ -460,11 +460,8 @@ def _for_absence(facts: ClusterFacts, absence: Absence) -> Step:
     resolved = next(
         (member.resolved[0] for name, member in facts.listed if name == absence.server and member.resolved), ""
     )
-    if absence.kind == "down" and any(view.server == absence.server for view in facts.hosts):
-        default = default._replace(action="check its log, and start it")
-    elif absence.kind == "down" and facts.hosts:  # a refusal looks the same if it cannot start, or has been reinstalled
-        where = f"on {resolved}" if resolved else "there"
-        default = default._replace(action=f"start it, or run `sudo raft-dissect health` {where} to see why")
+    if absence.kind == "down":
+        default = _for_stop(facts, absence, resolved)
     elif absence.is_refused_on_path:
         default = Step("refuses connections", for_router_resets([absence.server]))
     elif absence.kind == "unresponsive" and absence.evidence == "refused":
@@ -483,6 +480,18 @@ def _for_absence(facts: ClusterFacts, absence: Absence) -> Step:
     elif absence.kind == "unresponsive":
         action = for_overflow(facts, absence.server) or _for_silence(facts, absence) or default.action
         default = default._replace(action=action)
+    return default
+
+
+def _for_stop(facts: ClusterFacts, absence: Absence, resolved: str) -> Step:
+    default = _ABSENCES["down"]
+    if absence.vanished is not None:
+        return Step("stopped, and its host is now unreachable", CHECK_SHUTDOWN)
+    if any(view.server == absence.server for view in facts.hosts):
+        return default._replace(action="check its log, and start it")
+    if facts.hosts:  # a refusal looks the same if it cannot start, or has been reinstalled
+        where = f"on {resolved}" if resolved else "there"
+        return default._replace(action=f"start it, or run `sudo raft-dissect health` {where} to see why")
     return default
 
 

@@ -417,7 +417,8 @@ def describe(missing: Sequence[Absence], *, is_ongoing: bool = True) -> str:
     for absence in sorted(missing, key=lambda absence: str(absence.server)):
         # While the observer may be at fault, state only what it saw.
         seen = "response" if "process_hung" in absence.causes else "acknowledgement"
-        by_state.setdefault(seen if absence.evidence == "isolated" else STATES[absence.kind], []).append(absence.server)
+        state = STATES[absence.present_kind if is_ongoing else absence.kind]
+        by_state.setdefault(seen if absence.evidence == "isolated" else state, []).append(absence.server)
     return ", and ".join(_clause(names, state, is_ongoing=is_ongoing) for state, names in by_state.items())
 
 

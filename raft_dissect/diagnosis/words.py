@@ -111,5 +111,5 @@ def bring_back(members: Quorum) -> str:
     which = servers(names) if enough == len(names) else servers(names, "or")
     if 1 < enough < len(names):
         which = f"{enough} of {servers(names)}"
-    verb = "start" if all(absence.kind == "down" for absence in members.missing) else "bring back"
+    verb = "start" if all(absence.present_kind == "down" for absence in members.missing) else "bring back"
     return f"{verb} {which}"

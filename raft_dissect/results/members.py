@@ -74,7 +74,7 @@ def _state(facts: ClusterFacts, found: Health, name: ServerName) -> tuple[State,
     for absence in reversed(facts.absences):
         if absence.server == name and not (absence.ended or absence.unwatched):
             is_unreached = absence.evidence == "probe" and "link_blocked" in absence.causes
-            state = "unreachable" if is_unreached else _ABSENT[absence.kind]
+            state = "unreachable" if is_unreached else _ABSENT[absence.present_kind]
             return state, absence.evidence if absence.evidence in ("host", "probe") else "traffic"
     if leader is not None and is_behind(facts, name, leader):
         return "lagging", raft

@@ -86,6 +86,7 @@ class Finding(NamedTuple):
     def is_refined_by(self, other: Finding) -> bool:
         is_stronger = other.kind in _REFINED_BY.get(self.kind, ())
         is_stronger |= other.kind == "partition" and "a firewall or a partition" in self.text
+        is_stronger |= (self.kind, other.kind) == ("server_gone", "server_down") and "been unreachable" in other.text
         names_rule = other.kind == "inbound_failed" and "on its host drops the packets" in other.text
         is_stronger |= names_rule and self.kind in ("firewall", "lost_one_way", "outbound_rejected")
         is_cause = self.kind in _SYMPTOMS and (other.severity != "note" or other.kind in _RESTARTED)

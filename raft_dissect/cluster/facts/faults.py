@@ -51,6 +51,8 @@ class Absence(NamedTuple):
     """The last evidence that the server was missing. Set only if the capture would not show a later return."""
     causes: tuple[Cause, ...] = ()
     """The confirmed cause, or else all causes that the capture does not rule out."""
+    vanished: Place | None = None
+    """For a server that is `down`: since when its host has been unreachable too, as after a shutdown."""
 
     @property
     def seconds(self) -> float | None:
@@ -61,6 +63,11 @@ class Absence(NamedTuple):
     def is_current(self) -> bool:
         """Whether the server itself is known to be missing at the end of the capture."""
         return not (self.ended or self.unwatched or self.evidence == "isolated")
+
+    @property
+    def present_kind(self) -> AbsenceKind:
+        """The kind that the latest attempts show: `gone` once the host of a stopped server has vanished."""
+        return "gone" if self.vanished else self.kind
 
     @property
     def is_direct(self) -> bool:

@@ -130,9 +130,17 @@ def _layered(
     found = [absence for absence in stops if _is_long_enough(absence, facts, end)]
     for layer in layers:
         kept = [a for a in _merged(layer) if not is_lossy(losses, {a.server}, a.begun, a.ended or end)]
+        gone = [a for a in kept if a.kind == "gone" and a.is_current and _is_long_enough(a, facts, end)]
+        found = [_with_host(absence, gone[-1]) for absence in found] if gone else found
         shown = [absence._replace(ended=absence.ended or absence.unwatched) for absence in found]
         found += [part for absence in kept for part in _outside(absence, shown) if _is_long_enough(part, facts, end)]
     return found
+
+
+def _with_host(absence: Absence, gone: Absence) -> Absence:
+    """Note that the host of a stopped server is gone too. The stop stays the cause, but cannot be undone remotely."""
+    is_stopped = absence.kind == "down" and absence.is_current
+    return absence._replace(vanished=max(gone.begun, absence.begun)) if is_stopped else absence
 
 
 def _continued(earlier: list[Absence], present: Absence) -> list[Absence]:

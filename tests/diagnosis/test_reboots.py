@@ -1,0 +1,25 @@
+"""A fault that turns into another: a shutdown, a power cycle, or a hang that ends with a kill.
+
+The captures are from `health --write` on encrypted go-dqlite clusters. A power cycle discards all sockets of a host.
+"""
+
+from raft_dissect import analyze
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+
+def test_a_host_that_was_shut_down_is_not_said_to_refuse_connections():
+    """At the leader. 10.77.0.2 stops, and loses its link 4 s later."""
+    (finding,) = _alarms("host-shut-down")
+    assert "its host refused connections, and its address has been unreachable" in finding.text
+    line = run("health", _path("host-shut-down")).out
+    assert "server 10.77.0.2 stopped, and its host is now unreachable" in line
+    assert "start it" not in line
+
+
+def _path(name):
+    return str(TEST_DATA / f"services/{name}.pcapng.xz")
+
+
+def _alarms(name):
+    return [finding for finding in analyze(_path(name)).findings if finding.severity != "note"]
