@@ -109,6 +109,8 @@ class End(NamedTuple):
     place: Place
     by_client: bool
     is_reset: bool = False
+    is_overdue: bool = False
+    """Whether the other side had been retransmitting. The socket may then be long gone, as after a power failure."""
 
 
 class Loss(NamedTuple):
@@ -336,7 +338,7 @@ class ObservedConnection:
             start_ns = self.observations.first_ns
             if self.found is not None and 0 <= self.found.time_ns - start_ns <= _KEEP_ALIVE_NS:
                 places.append(Place(start_ns, 0))  # it was opened before the capture began
-        if self.end is not None and self.end.by_client == of_client and places:
+        if self.end is not None and self.end.by_client == of_client and places and not self.end.is_overdue:
             places.append(self.end.place)
         return places
 

@@ -465,7 +465,7 @@ class Engine:
         if segment.length:
             self._payload(direction, segment, place)
         if flags & (FIN | RST):
-            self._transport.ends(connection, segment, place)
+            self._transport.ends(direction, segment, place)
         if flags & FIN and direction.fin == UNKNOWN:
             direction.fin = direction.reassembly.position(segment.sequence) + segment.length
             direction.fin_place = place

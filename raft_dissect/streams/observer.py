@@ -65,7 +65,9 @@ class Observer:
             observed.note_ack(by_client, place.time_ns, segment.length > 0)
         self._while_idle(direction, observed, segment, place)
         if flags & (FIN | RST):
-            self._ends(direction, observed, segment, End(place, by_client, is_reset=not flags & FIN))
+            waits, is_reset = direction.peer.unacknowledged, not flags & FIN
+            is_overdue = is_reset and waits is not None and waits.is_reported
+            self._ends(direction, observed, segment, End(place, by_client, is_reset, is_overdue))
             observed.is_over |= bool(flags & RST) or direction.peer.fin != UNKNOWN
         elif flags & ACK and observed.accepted is None and direction.connection.client is not None:
             observed.accepted = None if _is_challenge(direction, segment) else place

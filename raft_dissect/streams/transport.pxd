@@ -25,6 +25,8 @@ cdef class Transport:
 
     cdef _answered(self, Connection connection, Direction client, place)
     cdef acknowledges(self, Direction direction, Segment segment, place)
+    cdef _resets(self, Direction direction, place)
+    cdef _report_delivery(self, Direction direction, waits, place)
     cdef unconfirmed(self, Direction direction)
     cdef data(self, Direction direction, Segment segment, position, place)
     cdef _retransmitted(self, Direction direction, Segment segment, position, place)
@@ -33,7 +35,9 @@ cdef class Transport:
     cdef _report_lost_ack(self, Direction direction, place)
     cdef _out_of_order(self, Direction direction, Segment segment, position, place)
     cdef zero_window(self, Direction direction, Segment segment, place)
-    cdef ends(self, Connection connection, Segment segment, place)
+
+    @cython.locals(connection=Connection)
+    cdef ends(self, Direction direction, Segment segment, place)
 
     @cython.locals(direction=Direction)
     cdef ended(self, Connection connection)

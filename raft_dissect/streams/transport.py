@@ -43,7 +43,7 @@ class Unacknowledged:
     receiver's firewall drops appears like this, because it has no plaintext and takes no sequence numbers.
     """
 
-    __slots__ = ("begin", "copied_ns", "is_reported", "since", "stamp", "times")
+    __slots__ = ("begin", "copied_ns", "is_reported", "last_ns", "since", "stamp", "times")
 
     def __init__(self, begin: int, since: Place, stamp: int) -> None:
         self.begin = begin
@@ -53,6 +53,8 @@ class Unacknowledged:
         self.stamp = stamp
         """TCP timestamp of its first retransmission."""
         self.times = 1
+        self.last_ns = since.time_ns
+        """The time of its latest transmission."""
         self.is_reported = False
         self.copied_ns = 0
         """The time of the latest retransmission if it had only acknowledged data, and otherwise 0."""
@@ -154,18 +156,24 @@ class Transport:
             direction.unacknowledged = None
             if waits.times > 1 and not _was_spurious(waits, segment):
                 self._observer.lost(direction, waits.begin, waits.since)
-            if waits.is_reported:
-                back = direction.peer.host.back
-                self._events.append(
-                    TransportEvent(
-                        direction.stream,
-                        "acknowledged",
-                        waits.since,
-                        place,
-                        waits.times,
-                        back=back if back > waits.since else place,
-                    )
-                )
+            self._report_delivery(direction, waits, place)
+
+    def _resets(self, direction: Direction, place: Place) -> None:
+        """Process a RST from the receiver of `direction`. If it responds to a retransmission, that has arrived.
+
+        A host that has rebooted knows none of its connections, and never acknowledges their data.
+        """
+        waits = direction.unacknowledged
+        if waits is not None and 0 <= place.time_ns - waits.last_ns < MIN_RTO_NS:
+            direction.unacknowledged = None
+            self._report_delivery(direction, waits, place)
+
+    def _report_delivery(self, direction: Direction, waits: Unacknowledged, place: Place) -> None:
+        if waits.is_reported:
+            back = direction.peer.host.back
+            back = back if back > waits.since else place
+            event = TransportEvent(direction.stream, "acknowledged", waits.since, place, waits.times, back=back)
+            self._events.append(event)
 
     def unconfirmed(self, direction: Direction) -> None:
         """Report a segment as unacknowledged if it is its connection's only captured packet after one second.
@@ -235,6 +243,7 @@ class Transport:
 
     def _count(self, direction: Direction, waits: Unacknowledged, size: int | None, place: Place) -> None:
         waits.times += 1
+        waits.last_ns = place.time_ns
         if place.time_ns - waits.since.time_ns >= _UNANSWERED_NS:
             waits.is_reported = True
             host = direction.peer.host
@@ -279,8 +288,11 @@ class Transport:
         elif not waiting.stream.segments and not direction.stream.segments:
             self._events.append(TransportEvent(waiting.stream, "untaken", place, place))
 
-    def ends(self, connection: Connection, segment: Segment, place: Place) -> None:
+    def ends(self, direction: Direction, segment: Segment, place: Place) -> None:
         """Process a segment with FIN or RST."""
+        connection = direction.connection
+        if segment.flags & (ACK | RST) == RST:
+            self._resets(direction.peer, place)
         if connection.ended_as is None:
             connection.ended_as = "reset" if segment.flags & RST else "closed", place
         self.ended(connection)

@@ -17,6 +17,16 @@ def test_a_host_that_was_shut_down_is_not_said_to_refuse_connections():
     assert "start it" not in line
 
 
+def test_a_power_cycle_is_no_firewall():
+    """At the leader. 10.77.0.2 is off for 9 s, and resets a retransmission 3 s after its first packet."""
+    assert [(found.kind, bool(found.ended)) for found in _alarms("power-cycle.at-leader")] == [("server_gone", True)]
+
+
+def test_a_late_reset_of_an_old_connection_shows_no_running_process():
+    """At a follower. The host of 10.77.0.3 is back after 17 s, but nothing starts the server."""
+    assert ("server_down", "10.77.0.3") in {(f.kind, f.servers[0]) for f in _alarms("power-cycle.not-started")}
+
+
 def _path(name):
     return str(TEST_DATA / f"services/{name}.pcapng.xz")
 
