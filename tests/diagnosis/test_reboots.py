@@ -27,6 +27,16 @@ def test_a_late_reset_of_an_old_connection_shows_no_running_process():
     assert ("server_down", "10.77.0.3") in {(f.kind, f.servers[0]) for f in _alarms("power-cycle.not-started")}
 
 
+def test_a_member_that_was_only_overheard_is_back_once_it_sends_a_request():
+    """At a follower, which saw the leader's flooded attempts. 10.77.0.2 restarts, and asks it for the leader."""
+    assert [(found.kind, bool(found.ended)) for found in _alarms("power-cycle.bystander")] == [("server_gone", True)]
+
+
+def test_a_host_that_sends_between_two_overheard_outages_has_no_blocked_link():
+    """At a follower. 10.77.0.2 is off twice for 9 s."""
+    assert [(found.kind, bool(found.ended)) for found in _alarms("power-cycle.twice")] == [("server_gone", True)]
+
+
 def _path(name):
     return str(TEST_DATA / f"services/{name}.pcapng.xz")
 

@@ -167,6 +167,8 @@ class Evidence:
 
     def requests_from(self, name: ServerName) -> LifeSigns:
         """Return the times at which a server's host sent data to any cluster port, as a Raft peer or as a client."""
+        if isinstance(name, str) and name not in self.directory.by_host.values():  # it is known only as a destination
+            return self.opened_from(name, "sent")
         return self._signs((route for client, _, route in self.contacts if client == name), "sent")
 
     def from_second_addresses(self) -> LifeSigns:

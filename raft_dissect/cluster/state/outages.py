@@ -99,6 +99,9 @@ def outages(facts: ClusterFacts, evidence: Evidence) -> list[Outage]:
         # A sender that abandons a connection soon tries to open another.
         since_ns = failure.place.time_ns - thresholds.BLOCKED_NS * (failure.kind == "unanswered")
         earlier = found.pop().failures if found and found[-1].overlaps(since_ns, failure.place.time_ns) else ()
+        if _was_back(earlier, failure, evidence):
+            found.append(Outage(failure.sender, failure.receiver, earlier, None))
+            earlier = ()
         together = (failure,) if _is_outdated(earlier, failure, evidence) else (*earlier, failure)
         found.append(Outage(failure.sender, failure.receiver, together, _recovery(together, facts, evidence)))
     return [outage._replace(is_up=_is_up(outage, evidence)) for found in by_link.values() for outage in found]
@@ -110,6 +113,15 @@ def _is_outdated(earlier: Sequence[Unreached], failure: Unreached, evidence: Evi
         return False
     meanwhile = earlier[0].last.time_ns + thresholds.TOGETHER_NS, failure.place.time_ns - thresholds.VANISHED_NS
     return evidence.raft_from(failure.receiver, failure.sender).within(*meanwhile) is not None
+
+
+def _was_back(earlier: Sequence[Unreached], failure: Unreached, evidence: Evidence) -> bool:
+    """Whether a host returned between two failures at a third server, which sees no attempt that succeeds."""
+    if not earlier or evidence.vantage in (None, failure.sender, failure.receiver):
+        return False
+    last_ns = max(lost.last.time_ns for lost in earlier)
+    back = evidence.packets(failure.receiver).first_from(earlier[0].place.time_ns + thresholds.IN_FLIGHT_NS)
+    return back is not None and last_ns < back.time_ns < failure.place.time_ns
 
 
 def _recovery(failures: Sequence[Unreached], facts: ClusterFacts, evidence: Evidence) -> Place | None:
