@@ -162,8 +162,9 @@ class Gate:
         self.root_causes = [cause._replace(cluster=cluster) for cause in diagnose_cluster(facts, evidence)]
         found = [finding for finding in flattened(self.root_causes) if not KINDS[finding.kind].of_capture]
         unsure = [] if is_last else [finding for finding in found if _may_resume(finding, facts, now)]
-        withdrawn = [key for key in self._findings if not self._versions(key, found)]
-        yield from self._ends(found, unsure)
+        current = [finding for finding in found if not _is_continued(finding, facts)]
+        withdrawn = [key for key in self._findings if not self._versions(key, current)]
+        yield from self._ends(current, unsure)
         roots = [finding for finding in found if finding.caused_by is None and finding.severity != "note"]
         new = sorted((root for root in roots if self._is_new(root, facts)), key=lambda root: root.evidence[:1])
         if is_review:
@@ -244,6 +245,14 @@ class Gate:
 
 def _key(finding: Finding) -> _Key:
     return finding.kind, None if KINDS[finding.kind].of_cluster or not finding.servers else finding.servers[0]
+
+
+def _is_continued(finding: Finding, facts: ClusterFacts) -> bool:
+    """Whether an outage has only turned into another, as when a hung process is killed. It is not resolved then."""
+    if KINDS[finding.kind].subject != "absence" or finding.ended is None:
+        return False
+    ongoing = (absence for absence in facts.absences if absence.is_current)
+    return any((absence.server, absence.begun) == (finding.servers[0], finding.ended) for absence in ongoing)
 
 
 def _may_resume(finding: Finding, facts: ClusterFacts, now: Place) -> bool:

@@ -37,6 +37,17 @@ def test_a_host_that_sends_between_two_overheard_outages_has_no_blocked_link():
     assert [(found.kind, bool(found.ended)) for found in _alarms("power-cycle.twice")] == [("server_gone", True)]
 
 
+def test_a_hang_stays_reported_after_the_process_was_killed():
+    """At the leader. 10.77.0.2 is paused for 12 s."""
+    found = {(finding.kind, bool(finding.ended)) for finding in _alarms("hung-then-killed")}
+    assert found == {("silent_follower", True), ("server_down", False)}
+
+
+def test_a_kill_does_not_resolve_a_hang():
+    ends = [e for e in run("events", "--json", _path("hung-then-killed")).records if e["event"] == "finding_ended"]
+    assert [event["superseded_by"] for event in ends] == ["server_down"]
+
+
 def _path(name):
     return str(TEST_DATA / f"services/{name}.pcapng.xz")
 

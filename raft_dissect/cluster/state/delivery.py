@@ -198,6 +198,7 @@ class Delivery:
         inbound = [link.connections for link in evidence.links(self._name) if link.receiver == self._name]
         until = max(ended or self._end, self._raft.first_from(begun.time_ns + thresholds.TOGETHER_NS) or self._end)
         ends = (end for group in inbound for end in group.ended(begun.time_ns, until.time_ns))
+        ends = (end for end in ends if end.by_client or not evidence.sees_tcp)  # a hang often ends with a kill
         if evidence.lifecycle and any(begun < end.place < until for end in ends):
             return False  # the connection of the traced sender ended, perhaps because nothing was acknowledged
         return not any(
