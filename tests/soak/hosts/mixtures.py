@@ -60,6 +60,29 @@ def _switch_off(lab: Lab, host: int) -> None:
     lab.inflict("kill", host)
 
 
+def _shut_down(lab: Lab, host: int) -> None:
+    lab.inflict("stop", host)
+    clock.sleep(3)
+    _set_link(lab, host, "down")
+
+
+def _hang_and_kill(lab: Lab, host: int) -> None:
+    lab.inflict("hang", host)
+    clock.sleep(10)
+    lab.inflict("kill", host)
+
+
+def _power_cycle(lab: Lab, host: int) -> None:
+    """The host forgets its sockets, so that it resets the peers' old connections once it is back."""
+    _set_link(lab, host, "down")
+    lab.inflict("kill", host)
+    lab.situation.run(host, "ss", "-K", "-t", "state", "all")
+    clock.sleep(18)
+    _set_link(lab, host, "up")
+    clock.sleep(5)
+    lab.cluster.launch(host)
+
+
 def _restart(lab: Lab, host: int, how: str) -> None:
     lab.inflict(how, host)
     clock.sleep(3)
@@ -121,6 +144,8 @@ _LASTING: dict[str, Callable[[Lab, int], None]] = {
     "partition": lambda lab, host: lab.network.partition([host], "" if lab.network.switch else "bridge"),
     "drop-outbound": _drop_outbound,
     "switch-off": _switch_off,
+    "shutdown": _shut_down,
+    "hang-and-kill": _hang_and_kill,
     "address-changed": lambda lab, host: field_faults.change_address(lab.network, host),
     "remove": _remove,
 }
@@ -138,6 +163,7 @@ _IMPAIRING: dict[str, Callable[[Lab, int], None]] = {
 _PASSING: dict[str, Callable[[Lab, int], None]] = {
     "crash-once": partial(_restart, how="kill"),
     "restart": partial(_restart, how="stop"),
+    "power-cycle": _power_cycle,
     "pause": _pause,
     "link-lost-once": partial(_lose_link, seconds=15),
 }
