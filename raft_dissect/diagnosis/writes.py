@@ -246,10 +246,11 @@ def _latest(episode: Sequence[tuple[FailureRun, ServerName]]) -> Refusal:
 def _is_misdirected(facts: ClusterFacts, name: ServerName, run: FailureRun) -> bool:
     """Whether clients kept writing to a server long after another server was elected.
 
-    The election itself explains the failures of earlier requests, however late their responses come.
+    The election itself explains the failures of earlier requests, however late their responses come, and each client's
+    next write, which makes it look for the new leader.
     """
     leader = facts.acting_leader(run.latest.place.time_ns)
-    if leader is None or leader.leader == name or run.times < _MIN_FAILURES or run.succeeded:
+    if leader is None or leader.leader == name or max(map(run.hosts.count, run.hosts)) < _MIN_FAILURES or run.succeeded:
         return False
     return run.latest.request.place.time_ns - max(run.first, leader.first).time_ns >= FAILING_NS
 

@@ -50,6 +50,7 @@ EXECUTING = (*PREPARED, REQUEST_TYPES["EXEC_SQL"], REQUEST_TYPES["QUERY_SQL"])
 
 Fault = Literal["locked", "storage", "leadership"]
 """Causes of a failed statement, other than errors in the application itself."""
+_MAX_FAILED_HOSTS = 64
 
 
 class Request(NamedTuple):
@@ -97,6 +98,8 @@ class FailureRun(NamedTuple):
     """Writes that succeeded at this server between the first and the latest failure."""
     released: Place | None = None
     """The response that showed that the lock was free again."""
+    hosts: tuple[str, ...] = ()
+    """The client's host for each of the latest failures."""
 
     @property
     def span_ns(self) -> int:
@@ -272,6 +275,7 @@ class ServerActivity:
             run = FailureRun(fault, first, 1, refusal, session.database, self.writes)
         else:
             run = run._replace(times=run.times + 1, latest=refusal, succeeded=self.writes - run.writes)
+        run = run._replace(hosts=(*run.hosts, session.stream.source.host)[-_MAX_FAILED_HOSTS:])
         self.failing[fault] = run
         if fault == "locked":
             times, longest, _ = self.locked

@@ -238,6 +238,13 @@ def test_a_client_that_keeps_writing_to_a_follower_is_advised_to_use_the_leader(
     assert "the leader (server 2)" in finding.advice
 
 
+def test_clients_that_each_try_a_former_leader_once_are_not_misdirected() -> None:
+    clients = [Client(A._replace(host=f"10.0.0.{100 + number}"), FOLLOWERS[0]) for number in range(3)]
+    for number, client in enumerate(clients):
+        client.execute(1000 + 7000 * number, INSERT, failure(10250, "not leader"))
+    assert "writes_failing" not in kinds(diagnosed(heartbeats(END), *clients)[0])
+
+
 def test_old_requests_that_a_former_leader_refuses_late_are_not_misdirected() -> None:
     clients = [Client(A._replace(port=port), FOLLOWERS[0]) for port in (40001, 40002, 40003)]
     for client in clients:
