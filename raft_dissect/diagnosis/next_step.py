@@ -293,8 +293,11 @@ def _towards_a_leader(
     outage = next((found for found in lasting if found.kind == "no_leader"), None)
     causes = [found._replace(effects=()) for found in lasting if found is not outage]  # the outage is their effect
     steps = tuple(dict.fromkeys(_steps_by_cause(facts, members._replace(behind=()), causes, findings)))
-    if outage is None or any(KINDS[found.kind].subject != "absence" for found in causes):
+    if outage is None:
         return steps
+    if any(KINDS[found.kind].subject != "absence" for found in causes):
+        named = {name for found in causes for name in found.servers} | {absence.server for absence in members.missing}
+        return (*steps, Step("", outage.action)) if named.isdisjoint(outage.servers) else steps
     if steps and {absence.server for absence in members.missing} == {*outage.servers}:
         return steps[0]._replace(action=outage.action), *steps[1:]
     return Step("", outage.action), *steps

@@ -434,6 +434,12 @@ def test_the_line_without_a_leader_names_both_faults():
     assert ("server node1 is hung" in line, "server node3 rejects the connections" in line) == (True, True)
 
 
+def test_another_fault_does_not_displace_the_advice_about_the_lost_leader():
+    """At 10.77.0.2. The leader, 10.77.0.3, has no route, and 10.77.0.1 has a new address."""
+    line = run("health", path("moved-and-unrouted")).out
+    assert ("10.77.0.1 is now at" in line, "check the process of server 10.77.0.3" in line) == (True, True)
+
+
 def test_a_late_retransmission_over_a_link_that_has_just_worked_shows_no_firewall():
     """At 10.77.0.1. The switch port of 10.77.0.3 flaps, and accepts a connection 1.5 s before the only failure."""
     line = run("health", path("peer-port-flaps")).out
