@@ -42,7 +42,7 @@ _LARGEST_HEAD = max(WORD_RECORDS)
 _ENTRY_RECORD = 1000
 """Minimum size in bytes of a TLS record that can hold a database page."""
 _HANDSHAKE_NS = 1_000_000_000
-_MAX_CONNECTIONS = 10_000
+_MAX_CONNECTIONS, _MAX_FAILED_HOSTS = 10_000, 64
 
 REQUEST_TYPES = {name: number for number, name in DQLITE_REQUESTS.items()}
 PREPARED = REQUEST_TYPES["EXEC"], REQUEST_TYPES["QUERY"]
@@ -50,7 +50,6 @@ EXECUTING = (*PREPARED, REQUEST_TYPES["EXEC_SQL"], REQUEST_TYPES["QUERY_SQL"])
 
 Fault = Literal["locked", "storage", "leadership"]
 """Causes of a failed statement, other than errors in the application itself."""
-_MAX_FAILED_HOSTS = 64
 
 
 class Request(NamedTuple):
