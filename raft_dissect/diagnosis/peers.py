@@ -227,10 +227,10 @@ def _advice(facts: ClusterFacts, lost: _Lost, members: Quorum, observers: Sequen
         action, unreached = for_router_resets(lost.names), quorum_out_of_reach(facts, members)
         return Advice(f"{action}; {no_recovery(unreached)}" if unreached else action)
     own_first = Advice(f"check {own_side(observers)} first, then {servers(sorted(lost.suspects, key=str))}", elsewhere)
-    if lost.blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in lost.missing):
-        return own_first
     voters = [absence for absence in lost.missing if absence.server not in members.others]
     members = members._replace(missing=tuple(voters or lost.missing))
+    if lost.blocked or all(absence.kind in ("unresponsive", "cut_off") for absence in members.missing):
+        return own_first
     if unreached := quorum_out_of_reach(facts, members):
         return Advice(for_unreached_quorum(unreached))
     # A peer that stopped earlier does not show that the observer's link still works.

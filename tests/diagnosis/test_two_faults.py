@@ -440,6 +440,12 @@ def test_another_fault_does_not_displace_the_advice_about_the_lost_leader():
     assert ("10.77.0.1 is now at" in line, "check the process of server 10.77.0.3" in line) == (True, True)
 
 
+def test_a_vanished_non_voter_is_no_reason_to_bring_back_a_silent_voter():
+    """At the former leader, fd77::5, whose link has just returned. The stand-by fd77::3 is cut off."""
+    line = run("health", path("own-link-back.spare-gone")).out
+    assert ("bring back" in line, "of server fd77::5 first" in line) == (False, True)
+
+
 def test_a_late_retransmission_over_a_link_that_has_just_worked_shows_no_firewall():
     """At 10.77.0.1. The switch port of 10.77.0.3 flaps, and accepts a connection 1.5 s before the only failure."""
     line = run("health", path("peer-port-flaps")).out
