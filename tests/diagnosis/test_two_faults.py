@@ -446,6 +446,14 @@ def test_a_vanished_non_voter_is_no_reason_to_bring_back_a_silent_voter():
     assert ("bring back" in line, "of server fd77::5 first" in line) == (False, True)
 
 
+def test_each_start_ends_an_outage_of_a_traced_server_that_gets_no_connection():
+    """At 10.77.1.1, which exits every 6 s. The leader is out of file descriptors, and cannot connect to it."""
+    name = path("restarts-unconnected")
+    ends = [found.ended for found in analyze(name).all_clusters[0].absences if found.kind == "down"]
+    assert len(set(ends)) == len(ends) == 3
+    assert run("events", name).code == 0
+
+
 def test_a_late_retransmission_over_a_link_that_has_just_worked_shows_no_firewall():
     """At 10.77.0.1. The switch port of 10.77.0.3 flaps, and accepts a connection 1.5 s before the only failure."""
     line = run("health", path("peer-port-flaps")).out

@@ -119,12 +119,16 @@ def may_have_lost_address(name: ServerName, evidence: Evidence) -> bool:
 
 def _exits(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Iterator[Episode]:
     """Yield the outages of a traced process. Each lasts from an exit until the server has connections again."""
-    for server, event in evidence.lifecycle:
-        if server == name and event.kind == "exited":
+    own = [event for server, event in evidence.lifecycle if server == name and event.kind in ("started", "exited")]
+    for number, event in enumerate(own):
+        if event.kind == "exited":
             # On a busy host the kernel takes a while to close the old connections, so only a new one counts.
             since_ns = event.place.time_ns + thresholds.IN_FLIGHT_NS
             opened = evidence.process(name).starts(since_ns, evidence.end.time_ns)[:1]
             back = min(filter(None, (*opened, evidence.at_port(name, "accepted").first_from(since_ns))), default=None)
+            cycle = own[number + 1 : number + 3]
+            if [later.kind for later in cycle] == ["started", "exited"] and (back is None or back > cycle[1].place):
+                back = cycle[0].place  # the next process has come and gone without a connection
             episode = Episode(name, attempts("process exited"), event.place, event.place, back, "exited")
             # The successor of a process that was given by PID is not traced, and an only member has no peer to find it.
             is_alone = len(facts.servers) == 1 and not evidence.at_port(name, "refused").first_from(since_ns)
