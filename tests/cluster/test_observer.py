@@ -7,7 +7,7 @@ import json
 import pytest
 
 from raft_dissect import analyze
-from tests.drills.stored import diagnosed
+from tests.drills.stored import Diagnosed
 from tests.support.build import rewriting
 from tests.support.build.absences import facts
 from tests.support.build.heartbeats import heartbeats
@@ -161,7 +161,7 @@ def test_a_leader_that_keeps_its_other_follower_is_not_unresponsive(name):
 
 def test_a_traced_follower_names_the_large_packets_that_its_process_never_reads():
     """10.77.0.1 drops large packets from leader 10.77.0.2, which keeps serving that host's clients."""
-    output = diagnosed(15121, "at1.process+wire.whole")
+    output = Diagnosed(15121, "at1.process+wire.whole")
     assert [(finding["kind"], finding["ended"]) for finding in output.alarms] == [("large_packets_lost", None)]
     assert "server_missing" not in [event["event"] for event in output.events]
 

@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from raft_dissect import analyze
-from tests.drills.stored import diagnosed
+from tests.drills.stored import Diagnosed
 from tests.support.build import rewriting
 from tests.support.build.absences import refused
 from tests.support.build.hosts import host, write_inspected
@@ -92,7 +92,7 @@ def test_a_follower_whose_packets_arrive_on_another_interface_is_not_blamed(tmp_
 
 
 def test_a_member_notices_its_firewall_although_its_peers_connect_from_second_addresses():
-    assert "inbound_failed" in diagnosed(35623, "at1.probe.late").health["findings"]
+    assert "inbound_failed" in Diagnosed(35623, "at1.probe.late").health["findings"]
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from raft_dissect.results.condition import conditions
 from raft_dissect.streams import Engine
 from raft_dissect.values import Member, Packet, Place, ProcessEvent
 from raft_dissect.values.host import HostFacts
-from tests.drills.stored import diagnosed
+from tests.drills.stored import Diagnosed
 from tests.drills.truth import Truth
 from tests.drills.views import extract
 from tests.support.build.notices import packed
@@ -251,7 +251,7 @@ def test_unanswered_attempts_prove_a_firewall_only_if_other_connections_work(vie
 
 
 def test_a_follower_that_only_sees_reset_handshakes_names_the_address_conflict():
-    alarms = diagnosed(25024, "at1.wire.whole").alarms
+    alarms = Diagnosed(25024, "at1.wire.whole").alarms
     assert [(found["kind"], found["ended"]) for found in alarms] == [("address_conflict", None)]
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from raft_dissect import analyze
 from raft_dissect.wire.table import SPARE, STANDBY, VOTER
-from tests.drills.stored import diagnosed
+from tests.drills.stored import Diagnosed
 from tests.support.build.absences import facts as facts_of
 from tests.support.build.absences import missing, refused, without_server_2
 from tests.support.build.heartbeats import beat, ms
@@ -15,17 +15,17 @@ from tests.support.paths import TEST_DATA
 
 
 def test_a_firewall_that_was_opened_after_the_operator_arrived():
-    (finding,) = diagnosed(27126, "at1.wire.arrival9").alarms
+    (finding,) = Diagnosed(27126, "at1.wire.arrival9").alarms
     assert (finding["kind"], finding["servers"][0], bool(finding["ended"])) == ("firewall", "fd77::5", True)
 
 
 def test_a_stopped_follower_that_another_follower_tried_only_twice():
-    (finding,) = diagnosed(29131, "at1.wire.whole").alarms
+    (finding,) = Diagnosed(29131, "at1.wire.whole").alarms
     assert (finding["kind"], finding["servers"][0], bool(finding["ended"])) == ("server_down", "fd77::3", True)
 
 
 def test_a_follower_that_was_away_for_the_first_seconds_of_the_capture():
-    findings = diagnosed(31156, "at1.wire.late").findings
+    findings = Diagnosed(31156, "at1.wire.late").findings
     assert [bool(found["ended"]) for found in findings if found["kind"] == "server_unresponsive"] == [True]
 
 
@@ -37,7 +37,7 @@ def test_a_spare_that_refused_twice_and_accepted_half_a_minute_later():
 
 
 def test_an_unplugged_member_whose_own_capture_was_empty_meanwhile():
-    (finding,) = diagnosed(35314, "at5.wire.whole").alarms
+    (finding,) = Diagnosed(35314, "at5.wire.whole").alarms
     assert (finding["kind"], finding["servers"][0], bool(finding["ended"])) == ("peers_down", "fd77::5", True)
 
 
@@ -53,7 +53,7 @@ def test_a_former_leader_that_hung_before_the_capture_began():
 
 
 def test_a_follower_that_had_no_route_to_its_leader():
-    (finding,) = diagnosed(35411, "at2.wire.whole").alarms
+    (finding,) = Diagnosed(35411, "at2.wire.whole").alarms
     assert (finding["kind"], bool(finding["ended"])) == ("peers_down", True)
 
 
@@ -73,7 +73,7 @@ def test_a_slow_follower_whose_leader_was_then_paused_and_replaced():
 
 def test_no_leader_between_a_crashed_one_and_that_of_the_next_term():
     """At one of seven members, which sees too few vote requests to rule out another leader by them."""
-    alarms = diagnosed(23103, "at6.wire.whole").alarms
+    alarms = Diagnosed(23103, "at6.wire.whole").alarms
     assert [bool(found["ended"]) for found in alarms if found["kind"] == "no_leader"] == [True]
 
 
@@ -197,13 +197,13 @@ def test_an_exit_that_only_two_refusals_show_stays_after_the_restart():
 
 def test_a_follower_that_never_responds_stays_unresponsive_when_it_requests_votes():
     """Large packets do not reach it. Its vote requests are 16 s apart, and the traced leader reconnects after 30 s."""
-    (finding,) = diagnosed(46559, "at3.process.late").alarms
+    (finding,) = Diagnosed(46559, "at3.process.late").alarms
     assert (finding["kind"], finding["ended"]) == ("server_unresponsive", None)
 
 
 def test_a_vote_response_to_a_vacant_address_ends_no_outage():
     """The follower has moved to fd77::101. The traced leader writes its response to the socket for fd77::1."""
-    findings = diagnosed(46457, "at2.process+wire.whole").findings
+    findings = Diagnosed(46457, "at2.process+wire.whole").findings
     assert [finding["ended"] for finding in findings if finding["kind"] == "server_unresponsive"] == [None]
 
 

@@ -8,7 +8,7 @@ from raft_dissect.cluster.facts import Absence, Unreached
 from raft_dissect.cluster.timing import timing
 from raft_dissect.diagnosis.confirmation import return_ns
 from raft_dissect.values import Place
-from tests.drills.stored import diagnosed
+from tests.drills.stored import Diagnosed
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
 
@@ -25,12 +25,12 @@ def test_an_exit_whose_restart_would_not_show_is_not_resolved():
 
 def test_a_finding_that_only_loses_its_evidence_may_continue():
     """A server reaches the capturing follower for a moment, while another host claims its address."""
-    events = diagnosed(25024, "at1.wire.whole").events
+    events = Diagnosed(25024, "at1.wire.whole").events
     assert [event["may_continue"] for event in events if event["event"] == "finding_ended"] == [True]
 
 
 def test_a_member_that_may_have_lost_its_address_keeps_reporting_the_lost_contact():
-    output = diagnosed(25010, "at4.process+wire.late")
+    output = Diagnosed(25010, "at4.process+wire.late")
     assert [finding["kind"] for finding in output.alarms if not finding["ended"]] == ["peers_down"]
 
 
@@ -38,13 +38,13 @@ def test_a_member_that_may_have_lost_its_address_keeps_reporting_the_lost_contac
     ("seed", "view"), [(26160, "at3.wire.arrival9"), (29150, "at3.wire.late")], ids=["address", "partition"]
 )
 def test_a_server_that_sends_but_cannot_be_reached_is_not_back(seed, view):
-    output = diagnosed(seed, view)
+    output = Diagnosed(seed, view)
     assert kinds(output, "server_missing")
     assert kinds(output, "server_back") == []
 
 
 def test_a_packet_from_behind_a_partition_does_not_resolve_the_lost_contact():
-    events = diagnosed(26050, "at1.wire.late").events
+    events = Diagnosed(26050, "at1.wire.late").events
     assert {event["event"] for event in events} & {"finding_begun", "finding_ended"} == {"finding_begun"}
 
 
@@ -57,54 +57,54 @@ def test_a_lost_leader_is_not_resolved_while_none_is_visible():
 
 
 def test_slow_timers_do_not_make_a_follower_healthy_that_acknowledges_nothing():
-    assert diagnosed(27155, "at2.wire.arrival9").health["state"] == "degraded"
+    assert Diagnosed(27155, "at2.wire.arrival9").health["state"] == "degraded"
 
 
 def test_a_hung_leader_stays_hung_after_its_successor_has_resolved_the_outage():
-    output = diagnosed("0126", "at2.wire.whole")
+    output = Diagnosed("0126", "at2.wire.whole")
     assert sorted(kinds(output, "finding_begun")) == ["no_leader", "silent_follower"]
     ended = [(event["kind"], event["may_continue"]) for event in output.events if event["event"] == "finding_ended"]
     assert ended == [("no_leader", False)]
 
 
 def test_a_follower_does_not_recover_because_its_leader_reconnects():
-    output = diagnosed(27155, "at2.process.late")
+    output = Diagnosed(27155, "at2.process.late")
     assert (kinds(output, "finding_begun"), kinds(output, "finding_ended")) == (["server_unresponsive"], [])
 
 
 def test_two_unreachable_voters_are_an_outage_but_prove_no_lost_quorum():
-    output = diagnosed(27133, "at1.wire.late")
+    output = Diagnosed(27133, "at1.wire.late")
     assert kinds(output, "finding_begun")[0] == "peers_down"
     assert not [record for record in output.events if record["event"].startswith("quorum")]
 
 
 @pytest.mark.parametrize(("seed", "view"), [(25010, "at4.process.whole"), (26131, "at2.process.late")])
 def test_a_traced_member_that_lost_its_address_keeps_reporting_the_lost_contact(seed, view):
-    assert [(found["kind"], found["ended"]) for found in diagnosed(seed, view).alarms] == [("peers_down", None)]
+    assert [(found["kind"], found["ended"]) for found in Diagnosed(seed, view).alarms] == [("peers_down", None)]
 
 
 @pytest.mark.parametrize(
     ("seed", "view"), [(26042, "at3.process+wire.late"), (27125, "at2.process.whole"), (29142, "at2.process+wire.late")]
 )
 def test_vote_requests_from_behind_a_firewall_are_no_recovery(seed, view):
-    output = diagnosed(seed, view)
+    output = Diagnosed(seed, view)
     assert kinds(output, "finding_begun")
     assert kinds(output, "server_back") == []
     assert all(event.get("superseded_by") for event in output.events if event["event"] == "finding_ended")
 
 
 def test_vote_requests_after_a_silence_show_that_a_demoted_server_is_back():
-    output = diagnosed(29012, "at3.process.late")
+    output = Diagnosed(29012, "at3.process.late")
     assert kinds(output, "server_back") == ["unresponsive"]
     assert all(found["ended"] for found in output.alarms)
 
 
 def test_a_server_whose_silence_lost_its_evidence_is_back_once_it_follows_the_leader():
-    assert kinds(diagnosed(41705, "at1.process.late"), "server_back") == ["unresponsive"]
+    assert kinds(Diagnosed(41705, "at1.process.late"), "server_back") == ["unresponsive"]
 
 
 def test_restarts_one_after_another_lose_no_quorum_because_a_follower_sees_a_return_late():
-    output = diagnosed(31133, "at6.wire.whole")
+    output = Diagnosed(31133, "at6.wire.whole")
     assert kinds(output, "server_back").count("down") == 3
     assert "no_quorum" not in kinds(output, "finding_begun")
 
@@ -115,7 +115,7 @@ def test_a_spare_that_refused_a_traced_leader_once_may_be_back():
 
 
 def test_a_packet_from_a_host_that_still_acknowledges_nothing_resolves_nothing():
-    events = diagnosed(31032, "at1.wire.late").events
+    events = Diagnosed(31032, "at1.wire.late").events
     assert [event["superseded_by"] for event in events if event["event"] == "finding_ended"] == ["partition"]
 
 
@@ -126,25 +126,25 @@ def test_a_server_that_connects_from_another_address_is_not_back_while_its_own_r
 
 
 def test_a_restart_loop_lasts_while_the_servers_sessions_keep_ending():
-    output = diagnosed(27051, "at2.wire.whole")
+    output = Diagnosed(27051, "at2.wire.whole")
     assert (kinds(output, "finding_begun"), kinds(output, "finding_ended")) == (["restart_loop"], [])
 
 
 def test_a_restart_loop_that_a_follower_no_longer_sees_may_continue():
-    (finding,) = diagnosed(29002, "at4.wire.late").alarms
+    (finding,) = Diagnosed(29002, "at4.wire.late").alarms
     assert (finding["kind"], finding["may_continue"]) == ("restart_loop", True)
 
 
 @pytest.mark.parametrize(("seed", "view"), [(36234, "at5.process.whole"), (36518, "at1.process.whole")])
 def test_a_follower_that_only_requests_votes_has_not_returned(seed, view):
     """An MTU mismatch blocks the leader's connection until the end of the trace."""
-    output = diagnosed(seed, view)
+    output = Diagnosed(seed, view)
     assert kinds(output, "follower_returned") == kinds(output, "finding_ended") == []
     assert ["asks for votes" in finding["text"] for finding in output.alarms] == [True]
 
 
 def test_the_first_heartbeats_of_a_leader_with_slow_timers_are_no_silence():
-    assert kinds(diagnosed(36518, "at1.process.whole"), "leader_ended") == []
+    assert kinds(Diagnosed(36518, "at1.process.whole"), "leader_ended") == []
 
 
 def test_a_keep_alive_that_follows_a_retransmission_does_not_end_a_partition():
@@ -156,7 +156,7 @@ def test_a_keep_alive_that_follows_a_retransmission_does_not_end_a_partition():
 
 def test_one_packet_does_not_bring_back_a_server_to_which_connections_keep_timing_out():
     """Server 3 is partitioned from this stand-by throughout. One of its segments arrives after 11 s."""
-    assert "server_back" not in [record["event"] for record in diagnosed(37238, "at2.wire.late").events]
+    assert "server_back" not in [record["event"] for record in Diagnosed(37238, "at2.wire.late").events]
 
 
 @pytest.mark.parametrize(("election_timeout_seconds", "wait_seconds"), [(3, 17), (30, 61)])
