@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from functools import cache
 from typing import Any, Literal, cast, get_args, get_origin, get_type_hints
 
 from raft_dissect.values.host import HostFacts
@@ -43,10 +44,16 @@ def _typed(type_: Any, value: object) -> object:
     if get_origin(type_) is tuple and isinstance(value, list) and len(value) <= _MAX_ITEMS:
         return tuple(_typed(arguments[0], item) for item in value)
     if hasattr(type_, "_fields") and isinstance(value, dict):
-        return type_(**{key: _typed(hint, value[key]) for key, hint in get_type_hints(type_).items() if key in value})
+        return type_(**{key: _typed(hint, value[key]) for key, hint in _hints(type_).items() if key in value})
     if type(value) is type_ and _is_bounded(value):
         return value
     raise ValueError("a host fact has the wrong type or size")
+
+
+@cache
+def _hints(type_: type) -> dict[str, Any]:
+    """Return the types of a named tuple's fields. Evaluating them costs far more than converting a record."""
+    return get_type_hints(type_)
 
 
 def _is_bounded(value: object) -> bool:
