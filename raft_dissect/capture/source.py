@@ -8,6 +8,7 @@ import stat
 import sys
 import time
 from contextlib import closing
+from functools import cache
 from typing import TYPE_CHECKING
 
 from raft_dissect.capture.borrowed import BorrowedFile
@@ -87,9 +88,7 @@ class CaptureFile:
 
     def open(self, *, keep_open: bool) -> None:
         """Open the file and detect its format. Raises CaptureError if it is unreadable or not a capture."""
-        # Freeing one large block raises glibc's mmap threshold, so read buffers are reused instead of being mapped and
-        # faulted in each time. This block is never touched, so it costs no memory.
-        bytes(_LARGE_BLOCK)
+        _raise_mmap_threshold()
         self._opened = _OpenFile(self.origin, follow=self._follow)
         self.size, self.ports = self._opened.size, self._opened.ports()
         if self.can_reopen and not keep_open:
@@ -338,3 +337,12 @@ class FollowedFile:
                 raise OSError("the file shrank while it was being followed; if it was rewritten, read it again")
             time.sleep(_POLL_SECONDS)
         return b""
+
+
+@cache
+def _raise_mmap_threshold() -> None:
+    """Free one large block, so that glibc reuses read buffers instead of mapping and faulting in each one.
+
+    The first block is mapped and never touched. A second one would come from the heap, and have to be cleared.
+    """
+    bytes(_LARGE_BLOCK)
