@@ -35,12 +35,12 @@ def slow_encrypted_links(facts: ClusterFacts, evidence: Evidence) -> Iterator[Fi
         for peer in dict.fromkeys(link.receiver for link in evidence.links(known.name) if link.sender == known.name):
             spread = evidence.round_trips(known.name, peer)
             last = evidence.raft_from(known.name, peer).last_until(evidence.end.time_ns)
-            if not (spread and last and is_measured(spread)):
+            if not (spread and last and is_measured(spread) and spread.p50 >= HIGH_MEDIAN_RTT_SECONDS):
                 continue
             # A bulk transfer waits in the queues that it fills itself, so only the minimum describes the path.
             is_loaded = any(backlog.follower == peer for backlog in facts.backlogs)
             is_loaded = is_loaded or any(name == peer for name, _ in evidence.finished_transfers(known.name))
-            if (spread.min if is_loaded else spread.p50) >= HIGH_MEDIAN_RTT_SECONDS:
+            if not is_loaded or spread.min >= HIGH_MEDIAN_RTT_SECONDS:
                 yield high_round_trip(known.name, peer, spread, last)
 
 

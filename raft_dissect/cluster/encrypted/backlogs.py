@@ -92,8 +92,8 @@ def _past_surpluses(link: EncryptedLink, other: EncryptedLink, end_ns: int) -> I
         return  # an idle link has no surplus, and walking its history would dominate a poll
     until_ns = end_ns - end_ns % (_STEP * SECOND_NS)  # the intervals must not shift from one poll to the next
     pairs = zip(link.throughput.back_from(until_ns, _STEP), other.throughput.back_from(until_ns, _STEP), strict=True)
-    ended = None
-    for is_surplus, group in groupby(islice(pairs, MAX_SECONDS // _STEP), key=_exceeds):
+    count, ended = min(link.throughput.intervals_before(until_ns, _STEP), MAX_SECONDS // _STEP), None
+    for is_surplus, group in groupby(islice(pairs, count), key=_exceeds):
         steps = [own for own, _ in group]
         first = steps[-1].first
         if is_surplus and len(steps) >= _MIN_STEPS and first and ended and _kept_up(other, first, ended):

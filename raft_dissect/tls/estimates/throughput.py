@@ -49,6 +49,10 @@ class Throughput:
         """Return the bytes of the busiest second."""
         return max(self._bytes, default=0)
 
+    def intervals_before(self, end_ns: int, step: int) -> int:
+        """Return how many intervals of `step` seconds before `end_ns` reach back to the oldest count."""
+        return max(0, (end_ns - self._firsts[0].time_ns) // (step * SECOND_NS) + 1) if self._firsts else 0
+
     def back_from(self, end_ns: int, step: int) -> Iterator[Usage]:
         """Yield the usage in each interval of `step` whole seconds before `end_ns`, going back in time indefinitely."""
         whole_ns = since_ns = end_ns - end_ns % SECOND_NS
