@@ -188,5 +188,7 @@ def about_tls(ports: Sequence[int]) -> str:
 
 def absence_state(absence: Absence) -> str:
     """Describe a missing server. A firewall can close all connections too, so that alone proves no exit."""
+    if absence.vanished is not None:
+        return "stopped, then unreachable"
     is_closed = (absence.kind, absence.evidence) == ("down", "closed")
     return "closed all its connections" if is_closed else _ABSENCES[absence.kind]

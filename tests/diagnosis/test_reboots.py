@@ -15,11 +15,28 @@ def test_a_host_that_was_shut_down_is_not_said_to_refuse_connections():
     line = run("health", _path("host-shut-down")).out
     assert "server 10.77.0.2 stopped, and its host is now unreachable" in line
     assert "start it" not in line
+    assert "process not running" not in run("report", _path("host-shut-down")).out
 
 
 def test_a_power_cycle_is_no_firewall():
     """At the leader. 10.77.0.2 is off for 9 s, and resets a retransmission 3 s after its first packet."""
     assert [(found.kind, bool(found.ended)) for found in _alarms("power-cycle.at-leader")] == [("server_gone", True)]
+
+
+def test_a_power_cycle_behind_a_stateful_firewall_is_no_flapping_link():
+    """At the leader of an LXD cluster whose hosts drop invalid packets, as ufw does. Server 1 is off for 15 s."""
+    assert [found.kind for found in _alarms("power-cycle.stateful")] == ["server_gone"]
+
+
+def test_a_firewall_that_drops_only_the_old_connections_of_a_rebooted_host_has_no_closed_port():
+    """At the new leader. With `nf_conntrack_tcp_loose=0`, its old connection to 10.77.0.3 is never reset."""
+    kinds = {found.kind for found in _alarms("power-cycle.strict")}
+    assert kinds == {"no_leader", "server_gone", "server_down", "connections_dropped"}
+
+
+def test_a_forgotten_connection_that_still_retransmits_does_not_cut_off_a_follower():
+    """10.77.0.3 has followed again for 18 s when a former client connection retransmits, just before the end."""
+    assert run("health", _path("power-cycle.strict")).out.startswith("healthy")
 
 
 def test_a_late_reset_of_an_old_connection_shows_no_running_process():

@@ -31,7 +31,7 @@ def _is_forgotten(fault: LinkFault, others: Sequence[LinkFault], bypassed: Seque
 
 
 def _is_bypassed(failure: Unreached, evidence: Evidence) -> bool:
-    """Whether a small segment was never acknowledged, although a new connection to the same port worked meanwhile."""
+    """Whether a small segment was never acknowledged, although the same port answered a new connection meanwhile."""
     is_small = failure.size is not None and failure.size < thresholds.LARGE_SEGMENT
     if failure.kind != "unacknowledged" or failure.ended or not is_small:
         return False
@@ -39,7 +39,9 @@ def _is_bypassed(failure: Unreached, evidence: Evidence) -> bool:
     if evidence.at_port(failure.receiver, "selective", failure.sender).within(since_ns, failure.last.time_ns):
         return False  # later segments of the connection arrived, so nothing on the path has forgotten it
     meanwhile = failure.place.time_ns + thresholds.TOGETHER_NS, failure.last.time_ns - thresholds.TOGETHER_NS
-    return evidence.at_port(failure.receiver, "greeted", failure.sender).within(*meanwhile) is not None
+    greeted = evidence.at_port(failure.receiver, "greeted", failure.sender)
+    # A host without the server's process would reset the old connection too, if its segments got through.
+    return (greeted | evidence.at_port(failure.receiver, "refused", failure.sender)).within(*meanwhile) is not None
 
 
 def _are_selective_both_ways(fault: LinkFault, other: LinkFault) -> bool:

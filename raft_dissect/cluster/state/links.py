@@ -26,6 +26,7 @@ from raft_dissect.cluster.state.outages import (
     is_size_unknown,
     is_timeout,
     proof_of_delivery,
+    since_reboot,
 )
 from raft_dissect.cluster.state.overheard import until_overheard
 
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
 def link_faults(facts: ClusterFacts, failed: Sequence[Outage], evidence: Evidence) -> tuple[LinkFault, ...]:
     """Return the faults of links in chronological order. A link needs a route, and two addresses that are certain."""
     failed = [outage for outage in failed if not any(_is_unrouted(outage, facts, view) for view in facts.hosts)]
+    failed = [since_reboot(outage, evidence) if outage.is_up else outage for outage in failed]
     losses = lossy_links(facts, evidence)
     blocked = [until_overheard(fault, facts, evidence) for fault in _blocked_links(facts, failed, losses, evidence)]
     blocked = [_until_unsent(fault, facts) for fault in blocked]

@@ -92,9 +92,7 @@ def _had_stalled(failure: Unreached, evidence: Evidence) -> bool:
 def outages(facts: ClusterFacts, evidence: Evidence) -> list[Outage]:
     """Group the failed attempts, which must be in chronological order, by link and time."""
     by_link: dict[tuple[ServerName, ServerName], list[Outage]] = {}
-    for failure in facts.unreached:
-        if failure.kind not in _FAILURES:
-            continue
+    for failure in (_without_leftover(lost, evidence) for lost in facts.unreached if lost.kind in _FAILURES):
         found = by_link.setdefault((failure.sender, failure.receiver), [])
         # A sender that abandons a connection soon tries to open another.
         since_ns = failure.place.time_ns - thresholds.BLOCKED_NS * (failure.kind == "unanswered")
@@ -105,6 +103,23 @@ def outages(facts: ClusterFacts, evidence: Evidence) -> list[Outage]:
         together = (failure,) if _is_outdated(earlier, failure, evidence) else (*earlier, failure)
         found.append(Outage(failure.sender, failure.receiver, together, _recovery(together, facts, evidence)))
     return [outage._replace(is_up=_is_up(outage, evidence)) for found in by_link.values() for outage in found]
+
+
+def _without_leftover(failure: Unreached, evidence: Evidence) -> Unreached:
+    """Omit a last retransmission if Raft traffic had resumed on its link long before, and has not paused since.
+
+    A connection that its peer has forgotten retransmits for 15 minutes if a firewall keeps the peer from resetting it.
+    """
+    before, last_ns = failure.previous, failure.last.time_ns
+    if before is None or last_ns - before.time_ns < thresholds.RETRY_NS:
+        return failure
+    if failure.kind != "unacknowledged" or failure.ended or are_large([failure]):
+        return failure
+    flows = proof_of_delivery(failure.sender, failure.receiver, evidence)
+    had_stopped = any(flow.first_gap(failure.place.time_ns, before.time_ns) for flow in flows)
+    if not had_stopped or any(flow.first_gap(last_ns - thresholds.RETRY_NS, last_ns) for flow in flows):
+        return failure
+    return failure._replace(last=before, previous=None, times=failure.times - 1)
 
 
 def _is_outdated(earlier: Sequence[Unreached], failure: Unreached, evidence: Evidence) -> bool:
@@ -243,6 +258,20 @@ def _had_recovered(outage: Outage, period: tuple[int, int], evidence: Evidence) 
     """Whether a link accepted a connection in a period. That ends an earlier outage, unless only large packets fail."""
     accepted = evidence.at_port(outage.receiver, "accepted", outage.sender).within(*period)
     return accepted is not None and not (are_large(outage.failures) or is_size_unknown(outage.failures))
+
+
+def since_reboot(outage: Outage, evidence: Evidence) -> Outage:
+    """Omit the failures that were over when a silent host came back without its server. They did not test the link.
+
+    Behind a flapping link, the server keeps running, so its host refuses no connection.
+    """
+    back = evidence.packets(outage.receiver).first_from(outage.first.time_ns + thresholds.IN_FLIGHT_NS)
+    if back is None or back.time_ns - outage.first.time_ns < thresholds.RETRY_NS:
+        return outage
+    if not evidence.at_port(outage.receiver, "refused").within(back.time_ns, back.time_ns + thresholds.RETRY_NS):
+        return outage
+    later = tuple(lost for lost in outage.failures if _last_failure_ns(lost, evidence.end) >= back.time_ns)
+    return outage._replace(failures=later or outage.failures)
 
 
 def _is_overheard(outage: Outage, evidence: Evidence) -> bool:
