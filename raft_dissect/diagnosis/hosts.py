@@ -436,7 +436,7 @@ def _uncontacted(view: HostView, name: ServerName, own: Member) -> Finding:
     detail = "a majority of the voters responds to its probes, but no leader contacts it"
     if view.attempts.is_turned_away:
         text = Description(
-            "was probably removed from the cluster or its trust store, because its peers close all its connections",
+            "was probably removed from the cluster or its trust store, because no connection to its peers lasts",
             "a majority of the voters is running",
         )
         advice = Advice("check the member list and the trusted certificates on another member")

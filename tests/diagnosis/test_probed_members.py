@@ -194,12 +194,16 @@ def test_what_the_responses_to_probes_show(capture, facts, packets, text):
     assert text in run("health", capture(facts, packets)).out
 
 
-@pytest.mark.parametrize(("connections", "is_removed"), [(8, True), (2, False)])
-def test_an_lxd_voter_whose_connections_are_all_closed_was_probably_removed(capture, connections, is_removed):
+@pytest.mark.parametrize(
+    ("connections", "end", "is_removed"),
+    [(8, Connection.fin, True), (2, Connection.fin, False), (8, Connection.rst, False)],
+)
+def test_an_lxd_voter_whose_connections_are_all_closed_was_probably_removed(capture, connections, end, is_removed):
+    """A host that resets its own connections explains why none lasts."""
     frames = []
     for port in range(40000, 40000 + connections):
         link = Connection(Address("10.0.0.3", port), Address("10.0.0.1", 9001))
-        frames += [*link.opening(), link.data(0, b"request"), link.reply(0, b"denied", received=7), link.fin(7)]
+        frames += [*link.opening(), link.data(0, b"request"), link.reply(0, b"denied", received=7), end(link, 7)]
     file = capture(_probed(3, api_status=(200, 200, 0)), capture_of(frames, step_ns=SECOND // 6))
     assert ("was probably removed" in run("health", file).out) == is_removed
 

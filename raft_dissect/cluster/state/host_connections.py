@@ -301,7 +301,7 @@ def _has_connected_since(failure: Unreached, observations: Observations) -> bool
 
 
 def _is_turned_away(view: HostView, facts: ClusterFacts, observations: Observations, end_ns: int) -> bool:
-    """Whether peers that serve their API close every connection from this voter soon after it opens."""
+    """Whether peers that serve their API let no connection from this voter last, and its own host is not the reason."""
     own, leadership = view.facts.own, facts.current_leader
     if own is None or own.role != "voter":
         return False
@@ -311,13 +311,14 @@ def _is_turned_away(view: HostView, facts: ClusterFacts, observations: Observati
     ]
     begun = (each.accepted or view.first for route in routes for each in route.open if each.is_established)
     is_brief = all(end_ns - place.time_ns < _SHORT_NS for place in begun)
-    closed = sum(len(route.ended(view.first.time_ns)) for route in routes)
+    ends = [end for route in routes for end in route.ended(view.first.time_ns)]
+    aborted = sum(end.by_client and end.is_reset for end in ends)
     probes = (probe for name, probe in view.probes if name != view.server)
     is_served = any(probe.api_status and not probe.is_api_unavailable for probe in probes)
     # Without probes: a daemon that leads serves its peers, and only LXD and Incus check trust after the handshake.
     is_led = bool(leadership and leadership.leader != view.server and view.facts.has_default_timers)
     is_served = is_served or (is_led and any(route.timelines("secured") for route in routes))
-    return is_brief and closed >= _TURNED_AWAY and is_served
+    return is_brief and len(ends) >= max(_TURNED_AWAY, 2 * aborted) and is_served
 
 
 def _snapshot_from(view: HostView, facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
