@@ -172,6 +172,7 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
     if cause := next(filter(None, (*pauses, *gaps)), None) or broken_connection(facts, stable):
         return cause  # it also delays the writes, and lets them find the database locked
     doubt, proven = facts.write_doubt, {backlog.follower for backlog in facts.backlogs}
+    proven.update(absence.server for absence in facts.absences if absence.is_current)
     if doubt is not None and not (doubt.kind == "behind" and doubt.server in proven):
         return write_doubt(facts, doubt, leader)
     for view in facts.hosts:

@@ -244,3 +244,8 @@ def test_attempts_that_a_switch_floods_until_the_leader_is_back_show_no_lasting_
 def test_a_server_that_ignored_connections_for_five_seconds_stays_reported():
     findings = Diagnosed(59903, "at2.wire.late").findings
     assert "10.77.0.7" in [finding["servers"][0] for finding in findings if finding["ended"]]
+
+
+def test_a_replaced_voter_behind_a_firewall_is_not_suspected_of_a_slow_disk():
+    """Server 4 gets no entries, and keeps requesting votes. Another member has become a voter in its place."""
+    assert "check the disk" not in str(Diagnosed(27125, "at2.process.whole").health)
