@@ -290,3 +290,10 @@ def test_sockets_that_outlive_the_resets_of_an_announced_mac_address_prove_a_con
     """A second host answers for LXD's 10.77.0.2, which keeps retransmitting and opens no new connection."""
     line = run("health", str(TEST_DATA / "reported/duplicate-address-without-handshake.pcap.xz")).out
     assert "several hosts claim the address of server 10.77.0.2" in line
+
+
+def test_steady_vote_requests_from_a_new_address_do_not_make_up_for_a_dead_old_one():
+    """At the leader, with a network latency of 30 ms. 10.77.0.2 has moved to 10.77.0.102, and gets no heartbeats."""
+    line = run("health", str(TEST_DATA / "services/moved-with-fast-timers.pcapng.xz")).out
+    assert line.startswith("degraded")
+    assert "check whether it has moved to 10.77.0.102" in line

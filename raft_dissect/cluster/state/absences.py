@@ -348,7 +348,9 @@ def _at_doubtful_address(
     for outage in (outage for outage in inbound if doubted & {name, outage.sender}):
         first, least_ns = outage.first, thresholds.RETRY_NS
         is_long = outage.last.time_ns - first.time_ns >= least_ns
-        if is_long and not evidence.raft_from(name).sustained_from(first.time_ns, least_ns):
+        # With a short election timeout, unanswered vote requests are as steady as responses.
+        flows = evidence.raft_from(name), evidence.raft_to(name)
+        if is_long and not all(flow.sustained_from(first.time_ns, least_ns) for flow in flows):
             has_witness = name in doubted and evidence.raft_to(outage.sender).sustained_from(first.time_ns, least_ns)
             yield Episode(name, attempts(), first, first, None, "silence" if has_witness else "isolated")
 
