@@ -463,7 +463,7 @@ def test_a_late_retransmission_over_a_link_that_has_just_worked_shows_no_firewal
 
 def test_a_peer_whose_link_flaps_is_not_said_to_be_behind_a_firewall():
     """At LXD's leader. The link of node3 is down for 4 s of every 6 s."""
-    assert "server node3 cannot be reached from server node2" in run("health", path("peer-link-flaps")).out
+    assert "server node3 is reached only intermittently" in run("health", path("peer-link-flaps")).out
 
 
 @pytest.mark.parametrize(

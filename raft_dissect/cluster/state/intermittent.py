@@ -50,7 +50,9 @@ def _has_reopened(outage: Outage, evidence: Evidence) -> bool:
     """Whether a connection was accepted after attempts had timed out, although the outage went on."""
     if not (connects := outage.of_kind("unanswered")):
         return False
-    meanwhile = connects[0].last.time_ns, outage.last_failure_ns(evidence.end) - thresholds.TOGETHER_NS
+    # Concurrent attempts form one failure, which can outlast the accepted one.
+    failed_ns = min(connects[0].last.time_ns, connects[0].place.time_ns + thresholds.GONE_NS)
+    meanwhile = failed_ns, outage.last_failure_ns(evidence.end) - thresholds.TOGETHER_NS
     return evidence.at_port(outage.receiver, "accepted", outage.sender).within(*meanwhile) is not None
 
 
