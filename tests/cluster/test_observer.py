@@ -225,3 +225,10 @@ def test_a_leader_that_returns_from_a_partition_and_steps_down_does_not_conclude
     (path,) = (TEST_DATA / "drills").glob("0706-*/at5.wire.*")
     late = rewriting.write(rewriting.suffix(rewriting.read(path), 40.9), tmp_path / "late.pcapng")
     assert run("health", str(late)).out.startswith("unknown")
+
+
+def test_a_voter_that_refuses_its_vote_is_no_witness_against_a_leader_that_system_calls_cannot_reach():
+    """Another host has the observer's address. Only the follower's responses arrive, and only for 7 s."""
+    output = Diagnosed(62806, "at3.process.late")
+    assert {finding["kind"] for finding in output.alarms} == {"peers_down"}
+    assert "server_missing" not in [event["event"] for event in output.events]

@@ -182,7 +182,8 @@ class Observers:
         tested = _while_failing(episode, tried, evidence)
         may_lead = episode.ended is None and episode.server in self._may_lead and observers == {self._vantage}
         refusals = (self._was_refused(name, episode) for name in observers)
-        if "host unanswered" in episode.attempts and (may_lead or all(refusals)):
+        is_unreached = "host unanswered" in episode.attempts or not episode.attempts
+        if is_unreached and (may_lead or all(refusals)):
             return episode  # the others may still have a leader, so only the path from the observer is known to fail
         if any(self._is_reached(observer, episode, tested) for observer in observers) or (
             failing and "raft unanswered" not in episode.attempts and self._has_link(episode, failing, tested)
