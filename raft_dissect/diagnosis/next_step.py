@@ -157,9 +157,15 @@ def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
         may_be_missing = finding.may_continue and kind.subject == "absence"
         if (facts.hosts or may_be_missing) and is_notable and not is_said:
             action = _CHECK_RESTART if finding.kind == "server_restarted" else finding.action
-            found.setdefault(finding.kind, Step(finding.summary, action))
+            found.setdefault(finding.kind, Step(_with_tense(finding), action))
     hints = (hint for view in facts.hosts for hint in host_hints(facts, view, named | facts.still_missing))
     return [step.text for step in (*slow_path(facts, findings), *found.values(), *hints)]
+
+
+def _with_tense(finding: Finding) -> str:
+    """Return a finding's summary. One such as "no leader for 6 s" has no verb to show that it is over."""
+    is_ambiguous = finding.ended is not None and finding.summary.startswith("no ")
+    return joined(", ", ("earlier", finding.summary)) if is_ambiguous else finding.summary
 
 
 def slow_path(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:

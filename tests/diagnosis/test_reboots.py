@@ -39,6 +39,10 @@ def test_a_forgotten_connection_that_still_retransmits_does_not_cut_off_a_follow
     assert run("health", _path("power-cycle.strict")).out.startswith("healthy")
 
 
+def test_a_period_without_a_leader_that_is_over_does_not_read_as_current():
+    assert "; earlier, no leader for" in run("health", _path("power-cycle.strict")).out
+
+
 def test_a_late_reset_of_an_old_connection_shows_no_running_process():
     """At a follower. The host of 10.77.0.3 is back after 17 s, but nothing starts the server."""
     assert ("server_down", "10.77.0.3") in {(f.kind, f.servers[0]) for f in _alarms("power-cycle.not-started")}
