@@ -367,7 +367,7 @@ def figures() -> str:
 
     messages, tshark, report, *_ = row("small")
     encrypted = row("tls-days")
-    views, evident, named, false, _ = row("**all**")
+    views, evident, named, false, blaming = row("**all**")
     solved, false_views = re.findall(r"^\| \*\*blind\*\* \| \| (.+) \| (.+) \|$", page, re.MULTILINE)[0]
     return (
         f"- `report` reads a burst of {messages} messages in {report.split()[0]} CPU seconds; tshark takes {tshark}.\n"
@@ -375,7 +375,7 @@ def figures() -> str:
         f"{encrypted[5]} of clear text.\n"
         f"- `live` keeps up with {row('compiled | small')[0].removesuffix('/s')} small messages per second.\n"
         f"- With faults injected into real clusters, the cause was named in {named} of the {evident} captures that\n"
-        f"  contained evidence of it. An automatic check found false statements in {false} of all {views}.\n"
+        f"  contained evidence. Of all {views}, {false} had false statements, and {blaming} blamed a healthy server.\n"
         f"- In a blind trial on incidents from public reports, `health --probe` named the cause or the faulty server\n"
         f"  in {solved}, and made a false statement on {false_views.replace('/', ' of ')} members.\n"
         "  Results vary between trials.\n"
