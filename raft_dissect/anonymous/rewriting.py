@@ -188,6 +188,8 @@ def _host_facts(facts: HostFacts, names: Names) -> HostFacts:
         free_bytes=facts.free_bytes,
         is_read_only=facts.is_read_only,
         is_immutable=facts.is_immutable,
+        is_unreadable=facts.is_unreadable,
+        write_errors=facts.write_errors,
         write_ms=facts.write_ms,
         is_damaged=facts.is_damaged,
         blocking_file=facts.blocking_file and "(anonymized)",

@@ -76,9 +76,8 @@ def current(
 
 
 def _has_lost_files(inspection: Inspection) -> bool:
-    """Whether a running server has no member list, because its directory was deleted or hidden."""
-    process = inspection.facts.process
-    return process is not None and process.log_fault in ("deleted", "moved") and inspection.facts.own is not None
+    """Whether a server may have no member list, because its directory is out of reach."""
+    return inspection.facts.has_lost_directory and inspection.facts.own is not None
 
 
 def assign(inspected: Inspected | None, analyses: Sequence[Analysis | EncryptedAnalysis]) -> bool:

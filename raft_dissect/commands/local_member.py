@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import sys
 import time
@@ -27,6 +28,7 @@ _RETRY_SECONDS = 1.0
 _ATTEMPTS = 3
 """In a restart loop, the process can start or exit while it is being detected."""
 _RESCAN_SECONDS = 0.3
+_FAILED_DISK = "; its disk or file system has failed: check the kernel log, and run `health` on another member"
 _EMPTY = (
     "{} is empty; check the service's log, and if a member has lost its data, read `raft-dissect explain membership`"
 )
@@ -141,7 +143,9 @@ def _stopped(options: argparse.Namespace) -> list[str]:
         if options.data_dir is None:
             return stopped_directories(options.port)
         folder = os.path.realpath(options.data_dir)
-        if read_small_files(folder).own is None:  # the directory of an LXD spare is empty, but has a ../local.db
+        directory = read_small_files(folder)
+        if directory.own is None:  # the directory of an LXD spare is empty, but has a ../local.db
+            directory.require_sound_disk()
             if not os.listdir(folder):
                 usage(_EMPTY.format(options.data_dir))
             usage(
@@ -149,7 +153,8 @@ def _stopped(options: argparse.Namespace) -> list[str]:
                 "info.yaml, or a ../local.db whose `cluster.https_address` is in `raft_nodes`"
             )
     except OSError as error:
-        raise CaptureError(error.filename or "this host", error.strerror or str(error)) from None
+        reason = f"{error.strerror or error}{_FAILED_DISK if error.errno == errno.EIO else ''}"
+        raise CaptureError(error.filename or "this host", reason) from None
     return [folder]
 
 

@@ -31,6 +31,7 @@ SEGMENT_BYTES = 8 << 20
 FREE_SPACE = "free some space, but delete nothing in the data directory"
 CHECK_PAUSE = "check what stops or freezes it"
 _RUN_DISK = Advice("run `sudo raft-dissect disk` before you change anything")
+_CHECK_DEVICE = Advice("check the kernel log, the disk, and the free space of any thin pool or image below it")
 _CHECK_LINK = "check `ip link` on its host, its cable and its switch port"
 _CHECK_OUTBOUND = Advice("check the outbound rules of its own firewall, its NAT rules, `ip rule` and `tc qdisc`")
 _AIO_FAULTS = {
@@ -228,6 +229,12 @@ def _storage(view: HostView, name: ServerName) -> Iterator[Finding]:
     if view.facts.is_read_only:
         text = Description("has a read-only data directory", "it cannot persist entries or votes")
         yield _finding("storage_unwritable", name, text, Advice("check the kernel log for disk errors"), "problem")
+    elif view.facts.is_unreadable:
+        text = Description("cannot read its data directory", "its disk or its file system returns I/O errors")
+        yield _finding("storage_unwritable", name, text, _CHECK_DEVICE, "problem")
+    elif errors := view.facts.write_errors:
+        text = Description("has a failing disk", f"the kernel has logged {counted(errors, 'failed write')} to it")
+        yield _finding("storage_unwritable", name, text, _CHECK_DEVICE, "problem")
     elif view.facts.is_immutable:
         text = Description("has an immutable or append-only data directory", "it cannot complete a log segment")
         advice = Advice(

@@ -150,7 +150,7 @@ KINDS: dict[str, Kind] = {
     ),
     "no_route": _direct("the host has no route or no carrier", "network", effects=_UNREACHABLE_EFFECTS),
     "name_unresolved": _direct("a member's DNS name does not resolve", "addresses")._replace(grouped_by=("action",)),
-    "storage_unwritable": _direct("the data directory is full, read-only or immutable", "full-disk"),
+    "storage_unwritable": _direct("the data directory is full, read-only, immutable or failing", "full-disk"),
     "log_lost": _direct("the running server's log was deleted, moved, replaced or damaged", "membership"),
     "no_voters": _direct("the stored configuration has no voter", "quorum"),
     "not_a_member": _direct(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 from bisect import bisect_right
 from itertools import pairwise
 from typing import TYPE_CHECKING, NamedTuple
@@ -27,6 +29,8 @@ class Unreadable(NamedTuple):
 
     reason: str
     """Completes a sentence about the file."""
+    is_io_error: bool = False
+    """Whether the disk or the file system has failed, rather than the file being of the wrong kind or format."""
 
 
 Content = Segment | Meta | Data | Metadata | MemberFile | Unreadable | None
@@ -51,6 +55,11 @@ class Directory(NamedTuple):
     def having[T](self, type_: type[T]) -> dict[str, T]:
         """The files with one type of content, sorted by name."""
         return {name: content for name in sorted(self.files) if isinstance(content := self.files[name], type_)}
+
+    def require_sound_disk(self) -> None:
+        """Raise OSError with EIO if some file could not be read for that reason."""
+        if any(file.is_io_error for file in self.having(Unreadable).values()):
+            raise OSError(errno.EIO, os.strerror(errno.EIO), self.path)
 
     def without(self, names: Collection[str]) -> Directory:
         return self._replace(files={name: self.files[name] for name in self.files.keys() - names})

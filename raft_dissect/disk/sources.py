@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import posixpath
 import re
@@ -87,7 +88,7 @@ def stored_configuration(folder: str | os.PathLike[str]) -> Configuration | None
 
 
 def skim_directory(path: str) -> Directory | None:
-    """Read the structure of a log whose server may be running; None if some file is unreadable. Raises OSError.
+    """Read the structure of a log whose server may be running; None if some file is unsupported. Raises OSError.
 
     This reads only the batch headers after the newest snapshot, and verifies only the batches that hold a
     configuration. The member files are left out.
@@ -108,8 +109,9 @@ def skim_directory(path: str) -> Directory | None:
                     files[name] = _read_file(path, name, verifies=False)
                 elif match:  # only its name is needed, to number the open segments
                     files[name] = Segment(name, int(match[1]), int(match[2]))
-            is_complete = not any(isinstance(content, Unreadable) for content in files.values())
-            return Directory(path, files) if is_complete else None
+            directory = Directory(path, files)
+            directory.require_sound_disk()
+            return None if directory.having(Unreadable) else directory
     return None
 
 
@@ -264,7 +266,7 @@ def _read_file(folder: str, name: str, *, verifies: bool = True) -> Content:
     except PermissionError, FileNotFoundError:
         raise
     except OSError as error:
-        return Unreadable(f"cannot be read ({error.strerror})")
+        return Unreadable(f"cannot be read ({error.strerror})", error.errno == errno.EIO)
 
 
 def _opened(path: str, buffering: int) -> IO[bytes]:

@@ -139,7 +139,7 @@ def _own(facts: HostFacts, server: LocalServer | None, is_local: Callable[[str],
     if facts.own is not None or server is None:
         return facts.own and (entry_of(facts.own, facts.members) or facts.own)
     candidates = {*facts.members}
-    if not candidates and facts.process is not None and facts.process.log_fault in ("deleted", "moved"):
+    if not candidates and facts.has_lost_directory:
         ends = (found.local for found in server.sockets if found.local[0] not in WILDCARDS)
         candidates = {Member(str(Endpoint(*local)), None) for local in ends if not is_loopback(local[0])}
     listening = [member for member in candidates if any(map(is_local, _served(member, server)))]

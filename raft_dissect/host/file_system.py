@@ -6,7 +6,7 @@ import fcntl
 import os
 import struct
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.host.process import aio_fault
 
@@ -21,25 +21,54 @@ _GET_FLAGS = 0x80086601
 _IMMUTABLE_OR_APPEND_ONLY = 0x30
 
 
+class _Mount(NamedTuple):
+    number: str
+    """The device number, as `major:minor`."""
+    source: str = ""
+    options: str = ""
+    """Those of the file system itself, rather than of one mount."""
+
+
 def with_file_system(facts: HostFacts, folder: str, server: LocalServer | None) -> HostFacts:
     """Add the free space and the restrictions of a Raft directory. Raises OSError."""
     status = os.statvfs(folder)
     owner = os.stat(folder if server is None else f"/proc/{server.pid}").st_uid
     blocks = 0 if status.f_files and not status.f_ffree else status.f_bavail if owner else status.f_bfree
     free_bytes = blocks * status.f_frsize if status.f_blocks else None
-    options = _file_system_options(folder, "self" if server is None else str(server.pid))
+    options = {*_mount(folder, server).options.split(",")}
     is_read_only = bool(status.f_flag & os.ST_RDONLY or options & _READ_ONLY_OPTIONS)
     return facts._replace(
         free_bytes=free_bytes, is_read_only=is_read_only, is_immutable=_is_immutable(folder), aio_fault=aio_fault()
     )
 
 
-def _file_system_options(folder: str, pid: str) -> set[str]:
-    """Return the options of the file system itself, rather than those of one mount."""
-    device = os.stat(folder).st_dev
-    mounts = map(str.split, Path(f"/proc/{pid}/mountinfo").read_text(errors="replace").splitlines())
-    number = f"{os.major(device)}:{os.minor(device)}"
-    return next(({*fields[-1].split(",")} for fields in mounts if fields[2] == number), set())
+def disks_of(folder: str, server: LocalServer | None, devices: Path = Path("/sys/class/block")) -> set[str]:
+    """Return the names of a directory's block device, and of those below it whose errors reach it. Raises OSError.
+
+    RAID and multipath hide the errors of their members, so the descent ends at a device that has several.
+    """
+    mount = _mount(folder, server)
+    numbered = (file.parent for file in devices.glob("*/dev") if file.read_text().strip() == mount.number)
+    named = [devices / Path(mount.source).resolve().name] if mount.source.startswith("/dev/") else []
+    found, names = [*numbered] or named, set()
+    while len(found) == 1:
+        device = found[0].resolve()
+        names.add(device.name)
+        found = [device.parent] if (device / "partition").exists() else [*device.glob("slaves/*")]
+    return names
+
+
+def _mount(folder: str, server: LocalServer | None) -> _Mount:
+    """Find a folder's file system. A subvolume of Btrfs has a device number of its own, which no mount shows."""
+    descriptor = os.open(folder, os.O_PATH)
+    try:
+        device, info = os.fstat(descriptor).st_dev, Path(f"/proc/self/fdinfo/{descriptor}").read_text()
+    finally:
+        os.close(descriptor)
+    mount_id, number = info.partition("mnt_id:")[2].split()[:1], f"{os.major(device)}:{os.minor(device)}"
+    table = Path(f"/proc/{'self' if server is None else server.pid}/mountinfo").read_text(errors="replace")
+    own = (fields for fields in map(str.split, table.splitlines()) if fields[2] == number or fields[:1] == mount_id)
+    return next((_Mount(number, *fields[-2:]) for fields in own), _Mount(number))
 
 
 def _is_immutable(folder: str) -> bool:

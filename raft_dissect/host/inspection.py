@@ -7,6 +7,7 @@ import signal
 import time
 from collections import deque
 from contextlib import contextmanager, suppress
+from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.capture.detection.member_lists import LXD_RAFT_DIRECTORY
@@ -16,8 +17,13 @@ from raft_dissect.disk.analysis import analyze_directories
 from raft_dissect.disk.host import programs_of
 from raft_dissect.disk.sources import read_directories
 from raft_dissect.disk.startup import likely_library, start
-from raft_dissect.host.file_system import with_file_system
-from raft_dissect.host.kernel_log import killed_after_last_write, killed_before_start
+from raft_dissect.host.file_system import disks_of, with_file_system
+from raft_dissect.host.kernel_log import (
+    errors_since_last_write,
+    killed_after_last_write,
+    killed_before_start,
+    recent_write_errors,
+)
 from raft_dissect.host.load import recent_snapshot_bytes, snapshot_times
 from raft_dissect.host.log_files import log_fault
 from raft_dissect.host.lxd_records import with_lxd_records
@@ -46,7 +52,7 @@ if TYPE_CHECKING:
     from raft_dissect.values.host import OomKills
 
 _DISK_SAMPLES = 5
-"""The latency of the disk is averaged over this many inspections."""
+"""The latency of the disk is averaged over this many inspections, and its errors are counted once in as many."""
 
 
 class Target(NamedTuple):
@@ -97,8 +103,9 @@ def inspections(target: Target) -> Iterator[tuple[HostFacts, LocalServer | None]
     identity = server and _identity(server)
     starts: dict[int, int] = {}
     samples: deque[DiskWrites] = deque(maxlen=_DISK_SAMPLES)
-    predecessors = _Predecessors()
-    while True:
+    predecessors, errors = _Predecessors(), 0
+    for number in count():
+        errors = errors if number % _DISK_SAMPLES else _write_errors(facts, server, target.folder)
         if identity is not None and (sample := disk_writes(identity[0])) is not None:
             samples.append(sample)
             facts = facts._replace(write_ms=write_latency_ms(samples))
@@ -106,7 +113,8 @@ def inspections(target: Target) -> Iterator[tuple[HostFacts, LocalServer | None]
             starts[server.pid] = facts.process.started_ns
             facts = predecessors.added_to(facts, server, facts.process)
         starts = {pid: at_ns for pid, at_ns in starts.items() if time.time_ns() - at_ns <= RECENT_SECONDS * SECOND_NS}
-        yield facts._replace(recent_starts=len(starts)), server and _without_broken_connections(server)
+        latest = facts._replace(recent_starts=len(starts), write_errors=errors)
+        yield latest, server and _without_broken_connections(server)
         if target.folder is not None:
             return
         if target.server is not None:
@@ -115,6 +123,16 @@ def inspections(target: Target) -> Iterator[tuple[HostFacts, LocalServer | None]
                 facts = _stored_facts(target._replace(server=server))
             elif was_running:
                 facts = _after_exit(facts._replace(process=None, oom_kills=None), target, identity)
+
+
+def _write_errors(facts: HostFacts, server: LocalServer | None, stopped: str | None) -> int:
+    """Count the failed writes to the disk of a running server, or to that of the Raft directory `stopped`."""
+    with suppress(OSError):
+        if server is not None and facts.process is not None and (folder := _folder(server)):
+            return recent_write_errors(disks_of(folder, server), facts.process.started_ns)
+        if stopped is not None:
+            return errors_since_last_write(disks_of(stopped, None), stopped)
+    return 0
 
 
 def _after_exit(facts: HostFacts, target: Target, identity: tuple[int, int] | None) -> HostFacts:

@@ -1,4 +1,4 @@
-"""Finds the kills of a server by the OOM killer in the kernel log. The server's own log shows nothing of them."""
+"""Finds what the kernel log, but not the server's own, shows: kills by the OOM killer, and failed writes to a disk."""
 
 from __future__ import annotations
 
@@ -20,9 +20,13 @@ _KERNEL_RECORD = re.compile(r"[0-7],\d+,(\d+),[^;]*;(.*)")
 """Records that programs have written have a facility, and so a higher first number."""
 _VICTIM = re.compile(r"oom-kill:.*,task_memcg=(.*),task=.*,pid=(\d+),")
 _KILL = re.compile(r"(Memory cgroup )?(?:[^:]*: )?Killed process (\d+) \((.*)\) total-vm:\d+kB, anon-rss:(\d+)kB")
+_FAILED_WRITE = re.compile(r"error, dev (\S+), sector \d+ op 0x1:\(WRITE\)")
+"""Since Linux 5.3. Sound disks reject other operations, such as discards."""
 _GAP_SECONDS = 60
 """A server writes at least this often, and its service manager restarts it this soon."""
 _SERIES_SECONDS = 3600
+_LOG_BURST_SECONDS = 5
+"""The kernel logs only the first few failed writes in such a period."""
 _SLACK_SECONDS, _DRIFT = 2, 2e-4
 """The log has a clock of its own, which NTP does not adjust. Its error grows with the uptime."""
 
@@ -55,9 +59,33 @@ def killed_before_start(pid: int, name: str, started_ns: int) -> OomKills | None
 def killed_after_last_write(folder: str, names: Collection[str]) -> OomKills | None:
     """Return the kills of a stopped server; None unless the last one followed the last write to its Raft directory."""
     with suppress(OSError, ValueError):  # there is no file
-        written = _uptime_at(max(os.lstat(os.path.join(folder, name)).st_mtime_ns for name in os.listdir(folder)))
+        written = _last_write(folder)
         return series([kill for kill in kills(_records()) if kill.name in names], written, written + _GAP_SECONDS)
     return None
+
+
+def recent_write_errors(disks: Collection[str], started_ns: int) -> int:
+    """Count the last minute's failed writes to a running server's block devices; 0 if the log is unreadable.
+
+    `started_ns` is in nanoseconds since the epoch. Before then, a name such as `loop0` may have been another disk's.
+    """
+    now = time.monotonic()
+    return _write_errors(disks, max(now - _GAP_SECONDS - _DRIFT * now, _uptime_at(started_ns)))
+
+
+def errors_since_last_write(disks: Collection[str], folder: str) -> int:
+    """Count the failed writes to a stopped server's block devices since the last write to its Raft directory."""
+    with suppress(OSError, ValueError):  # there is no file
+        return _write_errors(disks, _last_write(folder) - _LOG_BURST_SECONDS)
+    return 0
+
+
+def _write_errors(disks: Collection[str], since_uptime: float) -> int:
+    with suppress(OSError):
+        records = filter(None, map(_KERNEL_RECORD.match, _records() if disks else ()))
+        failed = (_FAILED_WRITE.search(record[2]) for record in records if int(record[1]) / 1e6 >= since_uptime)
+        return sum(write[1] in disks for write in failed if write)
+    return 0
 
 
 def series(found: Sequence[Kill], earliest: float, latest: float) -> OomKills | None:
@@ -99,6 +127,11 @@ def _records() -> Iterator[str]:
         return
     finally:
         os.close(descriptor)
+
+
+def _last_write(folder: str) -> float:
+    """Return the uptime at the last write to a folder's files. Raises OSError, and ValueError if there are none."""
+    return _uptime_at(max(os.lstat(os.path.join(folder, name)).st_mtime_ns for name in os.listdir(folder)))
 
 
 def _uptime_at(time_ns: int) -> float:

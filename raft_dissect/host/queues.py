@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from raft_dissect.capture.detection.servers import descriptor_targets
+from raft_dissect.capture.detection.servers import descriptor_targets, may_exist
 from raft_dissect.capture.processes.finding import sockets_of
 from raft_dissect.host.connections import unsent
 from raft_dissect.values import Endpoint
@@ -98,7 +98,7 @@ def is_socket_deleted(pid: int) -> bool:
 def _is_missing(path: Path, pid: int) -> bool:
     """Whether a directory lacks a file. A symbolic link may leave the process's mounts, and so proves nothing."""
     file, *parents = (f"/proc/{pid}/root{part}" for part in (path, *path.parents))
-    return os.access(parents[0], os.X_OK) and not any(map(os.path.islink, parents)) and not os.path.lexists(file)
+    return os.access(parents[0], os.X_OK) and not any(map(os.path.islink, parents)) and not may_exist(file)
 
 
 def _tcp_sockets(pid: int) -> list[tuple[Ends, str, int]]:

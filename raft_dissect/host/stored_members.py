@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import time
 from contextlib import suppress
@@ -24,8 +25,28 @@ if TYPE_CHECKING:
 
 def from_directory(folder: str) -> HostFacts:
     """Return the members, the local server and its term according to a Raft directory. Raises OSError."""
+    try:
+        return _from_files(folder)
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+        return _despite_io_errors(folder)
+
+
+def _despite_io_errors(folder: str) -> HostFacts:
+    """Return the addresses that are still readable. The server cannot update its list, so the roles may be outdated."""
+    with suppress(OSError):
+        directory = read_small_files(folder)
+        listed = tuple(member._replace(role=None) for member in _listed(directory))
+        own = directory.own and (entry_of(directory.own, listed) or directory.own._replace(role=None))
+        return HostFacts(listed, own=own, is_unreadable=True)
+    return HostFacts(is_unreadable=True)
+
+
+def _from_files(folder: str) -> HostFacts:
     is_list_newer = _is_list_newer(folder)  # before it is read, because the server may replace an old list meanwhile
     directory = read_small_files(folder)
+    directory.require_sound_disk()
     own, term = directory.own, newest_metadata(directory).term
     files, listed = directory.having(MemberFile), _listed(directory)
     if JOIN in directory.files:

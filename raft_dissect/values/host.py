@@ -390,6 +390,16 @@ class HostFacts(NamedTuple):
     drops: tuple[PeerDrops, ...] = ()
     is_duplicate: bool = False
     """Whether the kernel has disabled the IPv6 address of `own`, because another host claimed it."""
+    is_unreadable: bool = False
+    """Whether reading the data directory fails with I/O errors. `members` then has no roles, and may be incomplete."""
+    write_errors: int = 0
+    """The failed writes to the data directory's disk that the kernel has logged: in the last minute, or for a stopped
+    server since its last write."""
+
+    @property
+    def has_lost_directory(self) -> bool:
+        """Whether the member files may be out of reach, because their directory is deleted, hidden or unreadable."""
+        return self.is_unreadable or (self.process is not None and self.process.log_fault in ("deleted", "moved"))
 
     @property
     def is_cut_off(self) -> bool:

@@ -1,4 +1,4 @@
-"""The OOM killer's lines in the kernel log. They are those of Linux 6, and of 4.15 where a test says so."""
+"""The lines of the kernel log. They are those of Linux 6, and of 4.15 where a test says so."""
 
 import os
 import time
@@ -7,7 +7,15 @@ import pytest
 
 from raft_dissect.disk.host import programs_of
 from raft_dissect.host import kernel_log
-from raft_dissect.host.kernel_log import Kill, killed_after_last_write, killed_before_start, kills, series
+from raft_dissect.host.kernel_log import (
+    Kill,
+    errors_since_last_write,
+    killed_after_last_write,
+    killed_before_start,
+    kills,
+    recent_write_errors,
+    series,
+)
 from raft_dissect.values.host import OomKills
 
 _USAGE = "total-vm:1492508kB, anon-rss:2048kB, file-rss:9460kB, shmem-rss:0kB"
@@ -77,3 +85,37 @@ def test_a_device_that_is_not_the_kernel_log_is_left_unread(monkeypatch, tmp_pat
     (tmp_path / "console").write_text(killed(time.monotonic()))
     monkeypatch.setattr(kernel_log, "_DEVICE", str(tmp_path / "console"))
     assert next(kernel_log._records(), None) is None
+
+
+def failed(seconds_ago, disk="sda", operation="0x1:(WRITE)"):
+    line = f"I/O error, dev {disk}, sector 304 op {operation} flags 0x808800 phys_seg 1 prio class 2"
+    return f"3,91,{round((time.monotonic() - seconds_ago) * 1e6)},-;{line}\n"
+
+
+@pytest.mark.parametrize(
+    ("record", "age", "errors"),
+    [
+        ((5,), 20, 1),
+        ((5, "sdaa"), 20, 0),
+        ((5, "sda", "0x3:(DISCARD)"), 20, 0),
+        ((15,), 10, 0),  # the name may have been that of another disk
+    ],
+)
+def test_only_failed_writes_to_its_own_disk_count_against_a_running_server(monkeypatch, record, age, errors):
+    monkeypatch.setattr(kernel_log, "_records", lambda: [failed(*record)])
+    assert recent_write_errors({"sda", "sda1"}, time.time_ns() - age * 10**9) == errors
+
+
+def test_a_disk_that_has_worked_since_its_errors_is_not_failing(monkeypatch):
+    monkeypatch.setattr(time, "monotonic", lambda: 86_400)
+    monkeypatch.setattr(kernel_log, "_records", lambda: [failed(600)])
+    assert recent_write_errors({"sda"}, 0) == 0
+
+
+@pytest.mark.parametrize(("seconds_ago", "errors"), [(3600, 1), (3700, 0)])
+def test_failed_writes_explain_a_server_that_stopped_an_hour_ago(monkeypatch, tmp_path, seconds_ago, errors):
+    (tmp_path / "open-1").touch()
+    os.utime(tmp_path / "open-1", (0, time.time() - 3600))
+    monkeypatch.setattr(time, "monotonic", lambda: 86_400)
+    monkeypatch.setattr(kernel_log, "_records", lambda: [failed(seconds_ago)])
+    assert errors_since_last_write({"sda"}, str(tmp_path)) == errors

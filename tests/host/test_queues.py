@@ -1,5 +1,6 @@
 """The state of real sockets, as /proc shows it."""
 
+import errno
 import os
 import socket
 import subprocess
@@ -99,6 +100,19 @@ def test_only_the_deletion_of_an_api_socket_counts(tmp_path, name, is_api):
         assert not is_socket_deleted(os.getpid())
         (tmp_path / name).unlink()
         assert is_socket_deleted(os.getpid()) == is_api
+
+
+def test_a_socket_in_a_file_system_that_has_shut_down_is_not_deleted(monkeypatch, tmp_path):
+    """XFS then fails every lookup."""
+
+    def fail(*_):
+        raise OSError(errno.EIO, os.strerror(errno.EIO))
+
+    with socket.socket(socket.AF_UNIX) as listener, monkeypatch.context() as patch:
+        listener.bind(str(tmp_path / "unix.socket"))
+        listener.listen()
+        patch.setattr(os, "lstat", fail)
+        assert not is_socket_deleted(os.getpid())
 
 
 @needs_clusters()

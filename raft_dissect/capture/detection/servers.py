@@ -7,6 +7,7 @@ library. One that has lost its listening socket must have both, or a Raft file a
 
 from __future__ import annotations
 
+import errno
 import os
 import re
 from contextlib import suppress
@@ -130,9 +131,18 @@ def _open_raft_directory(root: str, targets: list[str]) -> PurePosixPath | None:
         markers: tuple[str, ...] = ("metadata1", "info.yaml")
         if name == LXD_DATABASE:
             directory, markers = directory / LXD_RAFT_DIRECTORY, ("",)  # a spare's directory is empty
-        if any(os.path.exists(f"{root}{directory}/{marker}") for marker in markers):
+        if any(may_exist(f"{root}{directory}/{marker}") for marker in markers):
             return directory
     return None
+
+
+def may_exist(path: str) -> bool:
+    """Like `os.path.lexists`, but true if the file system has failed, so that it cannot tell."""
+    try:
+        os.lstat(path)
+    except OSError as error:
+        return error.errno == errno.EIO
+    return True
 
 
 def _has_raft_library(pid: int) -> bool:

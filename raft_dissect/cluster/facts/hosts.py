@@ -398,7 +398,7 @@ class HostView(NamedTuple):
     @property
     def is_outsider(self) -> bool:
         """Whether the local server is missing from its own member list, so that no leader owes it heartbeats."""
-        return self.facts.own is not None and self.facts.own not in self.facts.members
+        return self.facts.own not in (None, *self.facts.members) and not self.facts.is_unreadable
 
     def had_no_link(self, place: Place) -> bool:
         """Whether the host may have been without a link to any peer at a packet."""

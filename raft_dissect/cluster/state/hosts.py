@@ -242,9 +242,10 @@ def sole_leader(facts: ClusterFacts, view: HostView) -> ServerName | None:
 def has_no_quorum(facts: ClusterFacts, view: HostView) -> bool:
     """Whether too few voters run. The roles that a stopped server has stored may have changed since.
 
-    After a forced recovery, the members that it has dropped may still form a quorum.
+    After a forced recovery, the members that it has dropped may still form a quorum. So may those that a failed disk
+    has kept out of its list.
     """
-    if view.facts.is_reconfigured:
+    if view.facts.is_reconfigured or view.facts.is_unreadable:
         return False
     voters = {*voters_of(facts)}
     down = {

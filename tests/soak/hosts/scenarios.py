@@ -19,6 +19,7 @@ from tests.drills.truth import Surroundings
 from tests.soak.hosts import networks
 from tests.soak.hosts.lab import DEGRADED, HEALTHY, NO_LEADER, Scenario, Truth, any_of
 from tests.soak.hosts.procedures import failing_probes, ssh_recipe, thousand_probes
+from tests.support.rig import storage
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -312,6 +313,13 @@ def _of_drills(name: str, cause: str, elsewhere: str | None = None) -> Scenario:
     return Scenario(play, products=_GO, situation=SITUATIONS[name])
 
 
+def _dead_disk(lab: Lab) -> None:
+    """Nothing writes, so the other members cannot notice."""
+    victim = lab.members[2]
+    storage.shut_down(lab.data(victim))
+    lab.expect(Truth([DEGRADED], [victim], "read-only|cannot read"), [victim])
+
+
 def _after(prepare: Callable[[Lab], None], play: Callable[[Lab], None]) -> Callable[[Lab], None]:
     def both(lab: Lab) -> None:
         prepare(lab)
@@ -367,6 +375,7 @@ SCENARIOS = {
     "flooding-switch": Scenario(_after(networks.flood, no_fault)),
     "empty-member-list": Scenario(empty_member_list, products=_GO),
     # A follower cannot see that another follower's writes fail.
+    "dead-disk": Scenario(_dead_disk, products=_GO, situation=SITUATIONS["disk-read-only"]),
     "read-only": _of_drills("disk-read-only", "read-only", "no fault found|degraded"),
     "foreign-certificate": _of_drills("cert-untrusted", "foreign to the cluster"),
     "names": Scenario(no_fault, surroundings=Surroundings(addressing="names-ipv4")),

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
+import struct
 import subprocess
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
@@ -15,6 +17,8 @@ _SIZE = 48 << 20
 """Enough for three preallocated segments of 8 MiB and a few closed ones."""
 _MARGIN = 16384
 """Bytes left allocated after the end of a segment, for entries that are being written."""
+_SHUT_DOWN, _WITHOUT_FLUSH = 0x8004587D, 2
+"""EXT4_IOC_SHUTDOWN and EXT4_GOING_FLAGS_NOLOGFLUSH."""
 
 
 @contextmanager
@@ -36,6 +40,15 @@ def small_disk(folder: Path, kind: str) -> Iterator[None]:
 def make_read_only(folder: Path) -> None:
     """Abort an ext4 file system, as the kernel does after an I/O error. `remount,ro` fails while files are open."""
     subprocess.run(["mount", "-o", "remount,abort", folder], check=True)
+
+
+def shut_down(folder: Path) -> None:
+    """Make a `small_disk` of `ext4` fail every read and write of its files, as a disk does that has died."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        fcntl.ioctl(descriptor, _SHUT_DOWN, struct.pack("I", _WITHOUT_FLUSH))
+    finally:
+        os.close(descriptor)
 
 
 def fill(folder: Path) -> None:
