@@ -73,7 +73,8 @@ def offline_members(facts: ClusterFacts) -> Iterator[Finding]:
     if len(unexplained) == len(records) - 1 > 1:
         action = "check the leader's log, certificate, firewall and clock first, because it marks all its peers offline"
     elif any(names.get(record.address) != view.server for record in unexplained for view in facts.hosts):
-        action = f"run `health` there, and {action}"
+        leader_first = "check the leader first, because its stalls can cause that; then run `health` on that member"
+        action = leader_first if _is_leader_stalling(facts) else f"run `health` there, and {action}"
     for record in unexplained:
         name = names.get(record.address)
         if place is not None and name is not None:
@@ -90,6 +91,13 @@ def offline_members(facts: ClusterFacts) -> Iterator[Finding]:
                 evidence=(place,),
             )
     yield from _past_marks(facts, explained | {names.get(record.address) for record in unexplained})
+
+
+def _is_leader_stalling(facts: ClusterFacts) -> bool:
+    """Whether the leader's Raft heartbeats have just paused, or its host shows why they would."""
+    leader = facts.current_leader and facts.current_leader.leader
+    is_seen = any(view.was_paused or view.is_starved for view in facts.hosts if view.server == leader)
+    return is_seen or (facts.write_doubt is not None and facts.write_doubt.kind == "paused")
 
 
 def _past_marks(facts: ClusterFacts, offline: Container[ServerName | None]) -> Iterator[Finding]:

@@ -46,6 +46,8 @@ from tests.support.paths import TEST_DATA
         ("leader-drops-syns", "server node3 cannot reach server node1", "path to it"),
         # The leader's certificate was deleted from the trust store, so its API heartbeats get status 403.
         ("leader-untrusted", "check the leader's log, certificate", "`health` there"),
+        # At a stand-by. The leader keeps being paused for 2 s, so its API heartbeats to the sound node3 time out.
+        ("leader-stalls.marked-offline", "node3 is marked offline: check the leader first", "its clock"),
         # Member 3's firewall made its join fail. The leader is the only voter, and commits.
         ("firewalled-join", "check the firewall", "no leader:"),
         # At member 2. The path of member 1 loses large packets.
