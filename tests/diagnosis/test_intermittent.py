@@ -461,7 +461,7 @@ def test_a_follower_that_sends_statements_on_a_second_connection_is_unresponsive
 def test_a_follower_that_misses_heartbeats_does_not_conclude_that_the_leader_hung():
     """A router drops only the connection with the heartbeats for 4 s. The leader keeps its quorum."""
     line = run("health", str(TEST_DATA / "services/dropped-heartbeats.pcapng.xz")).out
-    assert line.startswith("unknown: no heartbeats from leader 10.77.1.1 for 7.1 s: check the network between")
+    assert line.startswith("unknown: earlier, no heartbeats from leader 10.77.1.1 for 7.1 s: check the network")
 
 
 def test_one_pause_of_the_leader_in_a_short_check_is_not_taken_for_slow_timers():
