@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.facts.hosts import YOUNG_SECONDS
 from raft_dissect.cluster.state.hosts import is_sending
 from raft_dissect.cluster.state.losses import lossless_peers
 from raft_dissect.cluster.state.quorum import USUAL_VOTERS
@@ -139,7 +140,7 @@ def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
     """Return the findings that leave the state as it is, but may explain the operator's trouble; one of each kind.
 
     A check of the hosts lasts only seconds, so a fault that has ended in it is likely to recur. In other captures,
-    only a server that was not seen to return counts.
+    only a recent outage counts, or a server that was not seen to return.
     """
     found: dict[str, Step] = {}
     named = {name for finding in findings if is_ongoing(finding) for name in finding.servers[:1]}
@@ -155,17 +156,23 @@ def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
             "silent_follower",
         )
         may_be_missing = finding.may_continue and kind.subject == "absence"
-        if (facts.hosts or may_be_missing) and is_notable and not is_said:
+        if (facts.hosts or may_be_missing or _is_recent_outage(facts, finding)) and is_notable and not is_said:
             action = _CHECK_RESTART if finding.kind == "server_restarted" else finding.action
             found.setdefault(finding.kind, Step(_with_tense(finding), action))
     hints = (hint for view in facts.hosts for hint in host_hints(facts, view, named | facts.still_missing))
     return [step.text for step in (*slow_path(facts, findings), *found.values(), *hints)]
 
 
+def _is_recent_outage(facts: ClusterFacts, finding: Finding) -> bool:
+    kind, ended = KINDS[finding.kind], finding.ended
+    is_outage = kind.subject == "absence" or kind.of_cluster
+    return is_outage and bool(ended and facts.end and facts.end.time_ns - ended.time_ns < YOUNG_SECONDS * SECOND_NS)
+
+
 def _with_tense(finding: Finding) -> str:
     """Return a finding's summary. One such as "no leader for 6 s" has no verb to show that it is over."""
-    is_ambiguous = finding.ended is not None and finding.summary.startswith("no ")
-    return joined(", ", ("earlier", finding.summary)) if is_ambiguous else finding.summary
+    lacks_verb = KINDS[finding.kind].of_cluster or finding.summary.startswith("no ")
+    return joined(", ", ("earlier", finding.summary)) if finding.ended and lacks_verb else finding.summary
 
 
 def slow_path(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Step]:
@@ -422,11 +429,18 @@ def _with_reason(finding: Finding) -> Step:
     return Step(part.summary, finding.action)
 
 
+def _explains_lag(finding: Finding) -> bool:
+    return "lagging_follower" in KINDS[finding.kind].effects and finding.severity != "note"
+
+
 def _about_behind(facts: ClusterFacts, name: ServerName, findings: Sequence[Finding]) -> Step:
-    own = (finding for finding in findings if finding.ended is None and finding.servers[:1] == (name,))
-    kinds = {finding.kind for finding in own if _is_about_catch_up(finding)}
-    if remedy := next(filter(None, (KINDS[kind].remedy for kind in sorted(kinds))), None):
-        return _about(name, remedy)
+    own = [
+        found for found in findings if not found.ended and found.servers[:1] == (name,) and _is_about_catch_up(found)
+    ]
+    kinds = {finding.kind for finding in own}
+    if cause := next(filter(_explains_lag, own), None):
+        remedy = KINDS[cause.kind].remedy
+        return _about(name, remedy) if remedy else Step(cause.summary, cause.action)
     for view in facts.hosts:
         if view.server is not None and view.has_slow_link and name in dict(view.slow_peers):
             return Step(f"the link of {server(view.server)} is too slow to keep {server(name)} up to date", "")

@@ -3,6 +3,7 @@
 import pytest
 
 from raft_dissect import analyze
+from raft_dissect.results.condition import conditions
 from raft_dissect.wire.table import SPARE, STANDBY, VOTER
 from tests.drills.stored import Diagnosed
 from tests.support.build.absences import facts as facts_of
@@ -245,3 +246,11 @@ def test_the_search_for_the_leader_at_each_start_does_not_hide_a_restart_loop():
     """10.77.0.3 is killed every 6 s. After one start, a brief connection precedes its session by 250 ms."""
     line = run("health", str(TEST_DATA / "reported/restart-loop-at-follower.pcap.xz")).out
     assert "server 10.77.0.3 is in a restart loop" in line
+
+
+@pytest.mark.parametrize(("seconds_since", "is_mentioned"), [(30, True), (150, False)])
+def test_a_healthy_cluster_mentions_an_outage_for_two_minutes(seconds_since, is_mentioned):
+    script = without_server_2(beat(Script(), 0, 3000, 2, 3), 3000, 23_000)
+    (found,) = conditions(analyze(beat(script, 23_000, 23_000 + 1000 * seconds_since, 2, 3).packets()))
+    assert found.state == "healthy"
+    assert any(remark.startswith("server 2 was unresponsive for 20") for remark in found.remarks) == is_mentioned

@@ -244,6 +244,18 @@ def test_the_lagging_member_of_a_real_cluster_is_the_only_finding(name):
     assert not health(REPORTED / name).clusters[0].members.may_fail
 
 
+@pytest.mark.parametrize(
+    ("path", "cause"),
+    [
+        (REPORTED / "disk-full-follower.inside.pcapng.xz", "server 10.66.0.13 failed to persist"),
+        (TEST_DATA / "situations/snapshot-loop.pcap", "to install a snapshot"),
+    ],
+    ids=["full disk", "snapshot loop"],
+)
+def test_health_says_why_a_member_lags_if_the_report_does(path, cause):
+    assert cause in health(path).clusters[0].next_step
+
+
 def test_inside_tls_a_short_snaplen_does_not_hide_a_lagging_member():
     """The link to 10.77.0.2 is throttled. The snaplen cuts off most record headers, but the packets' lengths remain."""
     (cluster,) = health(TEST_DATA / "services/slow-link.snaplen96.pcap.xz").clusters
