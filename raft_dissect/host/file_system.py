@@ -42,15 +42,14 @@ def with_file_system(facts: HostFacts, folder: str, server: LocalServer | None) 
     )
 
 
-def disks_of(folder: str, server: LocalServer | None, devices: Path = Path("/sys/class/block")) -> set[str]:
+def disks_of(folder: str, server: LocalServer | None, sysfs: Path = Path("/sys")) -> set[str]:
     """Return the names of a directory's block device, and of those below it whose errors reach it. Raises OSError.
 
     RAID and multipath hide the errors of their members, so the descent ends at a device that has several.
     """
     mount = _mount(folder, server)
-    numbered = (file.parent for file in devices.glob("*/dev") if file.read_text().strip() == mount.number)
-    named = [devices / Path(mount.source).resolve().name] if mount.source.startswith("/dev/") else []
-    found, names = [*numbered] or named, set()
+    named = [sysfs / "class/block" / Path(mount.source).resolve().name] if mount.source.startswith("/dev/") else []
+    found, names = [*sysfs.glob(f"dev/block/{mount.number}")] or named, set()
     while len(found) == 1:
         device = found[0].resolve()
         names.add(device.name)

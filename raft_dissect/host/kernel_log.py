@@ -20,8 +20,8 @@ _KERNEL_RECORD = re.compile(r"[0-7],\d+,(\d+),[^;]*;(.*)")
 """Records that programs have written have a facility, and so a higher first number."""
 _VICTIM = re.compile(r"oom-kill:.*,task_memcg=(.*),task=.*,pid=(\d+),")
 _KILL = re.compile(r"(Memory cgroup )?(?:[^:]*: )?Killed process (\d+) \((.*)\) total-vm:\d+kB, anon-rss:(\d+)kB")
-_FAILED_WRITE = re.compile(r"error, dev (\S+), sector \d+ op 0x1:\(WRITE\)")
-"""Since Linux 5.3. Sound disks reject other operations, such as discards."""
+_FAILED_WRITE = re.compile(r"(?:I/O|timeout|offline|critical [a-z ]+) error, dev (\S+), sector \d+ op 0x1:\(WRITE\)")
+"""Since Linux 5.3. Sound disks reject some operations, such as discards, and flushes that they do not support."""
 _GAP_SECONDS = 60
 """A server writes at least this often, and its service manager restarts it this soon."""
 _SERIES_SECONDS = 3600

@@ -46,10 +46,10 @@ def test_a_directory_is_on_the_device_that_findmnt_names(own_disk):
 
 @pytest.mark.parametrize(("below", "disks"), [(["sda/sda2"], {"dm-0", "sda2", "sda"}), (["sda", "sdb"], {"dm-0"})])
 def test_the_errors_of_a_disk_reach_its_volume_unless_that_is_redundant(tmp_path, below, disks):
-    for path in ("dm-0/slaves", "sda/sda2", "sdb"):
+    for path in ("dm-0/slaves", "sda/sda2", "sdb", "dev/block"):
         (tmp_path / path).mkdir(parents=True)
     device = tmp_path.stat().st_dev
-    (tmp_path / "dm-0/dev").write_text(f"{os.major(device)}:{os.minor(device)}\n")
+    (tmp_path / f"dev/block/{os.major(device)}:{os.minor(device)}").symlink_to(tmp_path / "dm-0")
     (tmp_path / "sda/sda2/partition").touch()
     for path in below:
         (tmp_path / "dm-0/slaves" / Path(path).name).symlink_to(tmp_path / path)

@@ -87,8 +87,8 @@ def test_a_device_that_is_not_the_kernel_log_is_left_unread(monkeypatch, tmp_pat
     assert next(kernel_log._records(), None) is None
 
 
-def failed(seconds_ago, disk="sda", operation="0x1:(WRITE)"):
-    line = f"I/O error, dev {disk}, sector 304 op {operation} flags 0x808800 phys_seg 1 prio class 2"
+def failed(seconds_ago, disk="sda", operation="0x1:(WRITE)", error="I/O"):
+    line = f"{error} error, dev {disk}, sector 304 op {operation} flags 0x808800 phys_seg 1 prio class 2"
     return f"3,91,{round((time.monotonic() - seconds_ago) * 1e6)},-;{line}\n"
 
 
@@ -96,6 +96,8 @@ def failed(seconds_ago, disk="sda", operation="0x1:(WRITE)"):
     ("record", "age", "errors"),
     [
         ((5,), 20, 1),
+        ((5, "sda", "0x1:(WRITE)", "critical space allocation"), 20, 1),  # a full thin pool
+        ((5, "sda", "0x1:(WRITE)", "operation not supported"), 20, 0),
         ((5, "sdaa"), 20, 0),
         ((5, "sda", "0x3:(DISCARD)"), 20, 0),
         ((15,), 10, 0),  # the name may have been that of another disk
