@@ -34,11 +34,15 @@ LINES = {
     "failure",
     "healthy-restart": "healthy: server 1 is leader (term 2); 3/3 servers up; can tolerate 1 failure"
     "; server 2 was down recently: check its log, unless a restart was planned",
-    "hung-leader": "healthy: server 1 is leader (term 4, since 13:22:36); 3/3 servers up; can tolerate 1 failure",
+    "hung-leader": "healthy: server 1 is leader (term 4, since 13:22:36); 3/3 servers up; can tolerate 1 failure"
+    "; earlier, no leader for 3.32 s: check what blocked server 10.77.0.2: its disk, its memory, a paused container, "
+    "or a long SQL statement (in cowsql, and in dqlite before v1.18.3)",
     "joint-restarts": "healthy: server 3 is leader (term 5, since 13:18:27); 3/3 servers up; can tolerate 1 failure"
+    "; earlier, no leader for 4.37 s: check why servers 1 and 2 were down at once"
     "; servers 1 and 2 were down recently: check their logs, unless a restart was planned",
     "leader-removed": "healthy: server 2 is leader (term 4, since 13:19:42); 2/2 voters up; one more failure loses "
-    "quorum",
+    "quorum; earlier, no leader for 3.13 s: before you demote or remove a leader, transfer its leadership to another "
+    "voter",
     "tls-joined-late": "healthy: server 10.77.0.1 is probably leader; 3/3 servers up; can tolerate 1 failure "
     "(estimated from encrypted traffic)",
     "leader-disk-slow": "degraded: server 1 is leader (term 3, since 08:13:34); 3/3 servers up; can tolerate 1 "
@@ -62,7 +66,8 @@ LINES = {
     "tls-unplugged": "degraded: server 10.77.0.1 is probably leader; 2/3 servers up; one more failure loses quorum; "
     "server 10.77.0.2 is unreachable: check its host, link, address and firewall (estimated from encrypted traffic)",
     "snapshot-loop": "degraded: server 1 is leader (term 2); 3/3 voters up, 1 lagging; one more failure loses quorum; "
-    "server 2 is not up to date: check its disk, its log and the bandwidth to it",
+    "server 2 takes 7.21 s to install a snapshot, but the leader (server 1) resends it after 804 ms: check the disk of "
+    "server 2, or shrink the database",
     # No leader
     "four-voters": "no leader since 13:19:04: 2/4 servers up; quorum needs 3; start server 1 or 3",
     "quorum-lost-known-voters": "no leader since 07:39:55: 1/3 voters up; quorum needs 2; start server 1 or 2",
