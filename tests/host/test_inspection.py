@@ -1,11 +1,13 @@
 """Which stored member list an inspection believes. The log is a stand-in; tests/system has the real one."""
 
+import errno
 import os
 import time
 
 import pytest
 
 from raft_dissect.capture.detection.servers import LocalServer
+from raft_dissect.disk import segments
 from raft_dissect.disk.directory import Configuration
 from raft_dissect.host import inspection, stored_members
 from raft_dissect.host.addresses import with_addresses
@@ -109,6 +111,20 @@ def test_a_server_without_a_log_is_identified_although_its_member_list_lacks_it(
     (tmp_path / "cluster.yaml").write_text(f"- {as_yaml(first)}")
     facts, _ = next(inspections(Target(folder=str(tmp_path))))
     assert (facts.members, facts.own.address, facts.has_empty_log) == ((first,), third.address, True)
+
+
+def test_a_list_does_not_give_the_roles_of_a_log_that_fails_with_io_errors(tmp_path, monkeypatch):
+    """The small files are still in the page cache."""
+
+    def fail(*_, **__):
+        raise OSError(errno.EIO, "Input/output error")
+
+    (tmp_path / "info.yaml").write_text("Address: 10.0.0.1:9001\nID: 1\nRole: 0\n")
+    (tmp_path / "cluster.yaml").write_text("- Address: 10.0.0.1:9001\n  ID: 1\n  Role: 0\n")
+    (tmp_path / "open-1").touch()
+    monkeypatch.setattr(segments, "read_segment", fail)
+    facts = stored_members.from_directory(str(tmp_path))
+    assert (facts.is_unreadable, facts.members) == (True, (Member("10.0.0.1:9001", None, 1),))
 
 
 def test_a_joining_server_is_not_taken_for_the_member_that_has_its_id(tmp_path):

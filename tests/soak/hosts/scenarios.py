@@ -314,7 +314,6 @@ def _of_drills(name: str, cause: str, elsewhere: str | None = None) -> Scenario:
 
 
 def _dead_disk(lab: Lab) -> None:
-    """Nothing writes, so the other members cannot notice."""
     victim = lab.members[2]
     storage.shut_down(lab.data(victim))
     lab.expect(Truth([DEGRADED], [victim], "read-only|cannot read"), [victim])
