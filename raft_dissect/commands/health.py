@@ -311,9 +311,8 @@ def _print_absent(options: argparse.Namespace) -> int:
 
 def _print_conditions(found: Sequence[Condition], options: argparse.Namespace, clock: Clock, names: ServerNames) -> int:
     from raft_dissect.commands.run import screen
-    from raft_dissect.report.health import health_lines, health_record, member_table, worst
+    from raft_dissect.report.health import health_lines, health_record, health_screen, worst
     from raft_dissect.report.nagios import plugin_lines
-    from raft_dissect.report.text.terminal import wrapped
 
     lines, (style, width) = health_lines(found, clock, names), screen()
     with ignore_broken_pipe():
@@ -322,9 +321,5 @@ def _print_conditions(found: Sequence[Condition], options: argparse.Namespace, c
         elif options.nagios:
             print("\n".join(plugin_lines(found, lines)))
         else:
-            for condition, line in zip(found, lines, strict=True):
-                if width is None:
-                    print(line)
-                else:
-                    print(*wrapped(line, width, "", ""), *member_table(condition, names, style, width), sep="\n")
+            print(*(lines if width is None else health_screen(found, clock, names, style, width)), sep="\n")
     return HEALTH[worst(found)]

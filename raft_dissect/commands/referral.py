@@ -6,7 +6,7 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from raft_dissect.util.addresses import is_place, split
-from raft_dissect.util.references import Text, joined, template_of
+from raft_dissect.util.references import Text, itemized, template_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -50,7 +50,7 @@ def referred_to_leader(report: Report, conditions: tuple[Condition, ...], local:
     (condition,) = conditions
     step = f"{'' if report.all_clusters[0].hosts else 'this server is a follower, so '}run this command on {host}"
     has_action = condition.has_doubts or awaits_promotions(condition) or (condition.findings and not condition.remarks)
-    return (condition._replace(next_step=joined("; ", (condition.next_step, step)) if has_action else step),)
+    return (condition._replace(next_step=itemized((condition.next_step, step)) if has_action else step),)
 
 
 def awaits_promotions(condition: Condition) -> bool:
@@ -106,7 +106,7 @@ def with_wait_hint(conditions: tuple[Condition, ...], *, is_cut_short: bool) -> 
 def with_voter_hint(report: Report, conditions: tuple[Condition, ...]) -> tuple[Condition, ...]:
     """Return the conditions, and explain a state that is unknown although the inspected member has a known fault."""
     return tuple(
-        condition._replace(next_step=joined("; ", (condition.next_step, "only a working voter sees the cluster")))
+        condition._replace(next_step=itemized((condition.next_step, "only a working voter sees the cluster")))
         if facts is not None and _is_blinded(facts, condition)
         else condition
         for condition, facts in zip_longest(conditions, report.all_clusters)
@@ -150,7 +150,7 @@ def _suggesting_probes(facts: ClusterFacts, condition: Condition) -> Condition:
 
     if condition.state == "unknown" or _is_unexplained(condition):
         purpose = "check the other members" if condition.state == "unknown" else "narrow down the cause"
-        step = joined("; ", (condition.next_step, f"add --probe to {purpose}"))
+        step = itemized((condition.next_step, f"add --probe to {purpose}"))
         return condition._replace(next_step=step)
     unchecked = [row.server for row in condition.table if row.state == "unknown"]
     if condition.state != "healthy" or not unchecked:

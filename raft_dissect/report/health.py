@@ -1,4 +1,4 @@
-"""Cluster health, as one line of text per cluster or as a JSON record."""
+"""Cluster health, as one line of text per cluster, as a list for terminals, or as a JSON record."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 from raft_dissect.report.names import ServerNames
 from raft_dissect.report.server_ids import with_id_strings
 from raft_dissect.report.text.status import ESTIMATED, catching_up, members_up
-from raft_dissect.report.text.terminal import Style, table
+from raft_dissect.report.text.terminal import Style, table, wrapped
 from raft_dissect.results.model import SCHEMA
 from raft_dissect.util.escape import visible
-from raft_dissect.util.references import joined, reference
+from raft_dissect.util.references import itemized, items_of, joined, reference
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 MEMBER_COLUMNS = ("member", "address", "id", "role", "state", "source")
 _WORST_FIRST: tuple[HealthState, ...] = ("no_leader", "unknown", "degraded", "healthy")
+_COLOURS: dict[HealthState, str] = {"no_leader": "red", "unknown": "bold", "degraded": "yellow", "healthy": "green"}
 
 
 def worst(conditions: Sequence[Condition]) -> HealthState:
@@ -33,9 +34,45 @@ def worst(conditions: Sequence[Condition]) -> HealthState:
 
 def health_lines(conditions: Sequence[Condition], clock: Clock, names: ServerNames) -> Iterator[str]:
     """Yield one line per cluster."""
+    for label, condition in _labelled(conditions):
+        yield visible(f"{label}{names.named(_line(condition, clock))}{_estimate(condition)}")
+
+
+def health_screen(
+    conditions: Sequence[Condition], clock: Clock, names: ServerNames, style: Style, width: int
+) -> Iterator[str]:
+    """Yield the lines for a terminal: each cluster's state, a list of its faults and next steps, and its members.
+
+    The order is that of `health_lines`, because an action may refer to the item before it.
+    """
+    for number, (label, condition) in enumerate(_labelled(conditions)):
+        head, *items = map(names.named, items_of(_line(condition, clock)))
+        first, *rest = wrapped(f"{label}{head}{_estimate(condition)}", width, "")
+        state = _state(condition)
+        if number:
+            yield ""
+        yield first.replace(state, style.paint(state, _COLOURS[condition.state]), 1)
+        yield from rest
+        for block in _bullets(items, width), member_table(condition, names, style, width):
+            if block:
+                yield from ("", *block)
+
+
+def _bullets(items: Sequence[str], width: int) -> list[str]:
+    return [line for item in items for line in wrapped(item, width, "  - ", "    ")]
+
+
+def _labelled(conditions: Sequence[Condition]) -> Iterator[tuple[str, Condition]]:
     for number, condition in enumerate(conditions, start=1):
-        line = names.named(_line(condition, clock))
-        yield visible(f"cluster {number}: {line}" if len(conditions) > 1 else line)
+        yield f"cluster {number}: " if conditions[1:] else "", condition
+
+
+def _state(condition: Condition) -> str:
+    return condition.state.replace("_", " ")
+
+
+def _estimate(condition: Condition) -> str:
+    return ESTIMATED if condition.estimated else ""
 
 
 def verdict(condition: Condition, names: ServerNames) -> str:
@@ -43,7 +80,7 @@ def verdict(condition: Condition, names: ServerNames) -> str:
     if condition.state == "healthy":
         return ""
     details = names.named(joined("; ", (condition.reason, condition.next_step)))
-    return visible(f"{condition.state.replace('_', ' ')}: {details}")
+    return visible(f"{_state(condition)}: {details}")
 
 
 def member_rows(condition: Condition, names: ServerNames) -> list[list[str | None]]:
@@ -65,14 +102,12 @@ def member_table(condition: Condition, names: ServerNames, style: Style, width: 
 
 
 def _line(condition: Condition, clock: Clock) -> str:
-    """Return the template of a cluster's line."""
-    estimate = ESTIMATED if condition.estimated else ""
+    """Return the template of a cluster's line. Its first item has the state."""
     if condition.local is not None or condition.statement:
-        details = joined("; ", (condition.statement, condition.next_step)).template
-        return f"{condition.state.replace('_', ' ')}: {details}{estimate}"
+        return f"{_state(condition)}: {itemized((condition.statement, condition.next_step)).template}"
     if condition.state == "unknown":
         clauses = (*condition.remarks, condition.reason, *catching_up(condition), condition.next_step)
-        return f"unknown: {joined('; ', clauses).template}{estimate}"
+        return f"unknown: {itemized(clauses).template}"
     since = "" if condition.since is None else f"since {clock.time(condition.since.time_ns, 0)}"
     members = condition.members
     parts = [members_up(members, leads=condition.leader is not None)] if members and members.voters else []
@@ -85,7 +120,7 @@ def _line(condition: Condition, clock: Clock) -> str:
     if condition.next_step is not None:
         parts.append(condition.next_step)
     parts += (*catching_up(condition), *condition.remarks)
-    return head + joined("; ", parts).template + estimate
+    return head + itemized(parts).template
 
 
 def health_record(conditions: Sequence[Condition], clock: Clock, names: ServerNames | None = None) -> Record:

@@ -52,7 +52,7 @@ from raft_dissect.results.leaderless import (
 )
 from raft_dissect.results.members import MemberState, member_states
 from raft_dissect.util.addresses import split
-from raft_dissect.util.references import Text, joined
+from raft_dissect.util.references import Text, itemized, joined
 from raft_dissect.util.reprs import brief, counts
 from raft_dissect.util.units import counted, duration
 
@@ -133,7 +133,7 @@ def condition(
     found = _condition(_confirmed(facts, ports), ranked, least)
     if found.state == "unknown":  # a member that vanished long ago leaves no other trace
         hints = (Step(note.summary, note.action).text for note in ranked if note.kind == "unresolved_address")
-        found = found._replace(next_step=joined("; ", (*hints, found.next_step or "")) or None)
+        found = found._replace(next_step=itemized((*hints, found.next_step or "")) or None)
     found = _with_suspects(facts, found)
     absences = {absence.server: absence for absence in facts.absences if absence.is_current}
     lasting = tuple(filter(is_ongoing, ranked))
@@ -159,7 +159,7 @@ def _with_suspects(facts: ClusterFacts, found: Condition) -> Condition:
     unheard = found.members.unseen if found.members else ()
     if not (is_troubled or facts.link_faults or any(view.is_starved or view.server in unheard for view in facts.hosts)):
         return found
-    said = joined("; ", (*found.remarks, *found.faults, found.next_step or ""))
+    said = itemized((*found.remarks, *found.faults, found.next_step or ""))
     paths = [step.text for view in facts.hosts for step in unusual_paths(facts, view) if step.action not in said]
     loads = [step.text for view in facts.hosts for step in burdens(view)]
     if found.leader is None and any(view.is_starved for view in facts.hosts):
@@ -167,7 +167,7 @@ def _with_suspects(facts: ClusterFacts, found: Condition) -> Condition:
     if found.state == "unknown":  # its line begins with the remarks, and these faults make the peers look faulty
         found, paths = found._replace(remarks=(*paths, *found.remarks)), []
     suspects = [*paths, *loads]
-    return found._replace(next_step=joined("; ", (found.next_step, *suspects))) if suspects else found
+    return found._replace(next_step=itemized((found.next_step, *suspects))) if suspects else found
 
 
 def rendered(found: Condition) -> Condition:
@@ -260,7 +260,7 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     if found.leader is None and any(is_broken_voter(facts, view, findings) for view in facts.hosts):
         statement = "a majority of the voters responds, but no leader is visible from this member"
         return known._replace(
-            state="degraded", statement=statement, next_step=joined("; ", (step, *known.remarks)), remarks=()
+            state="degraded", statement=statement, next_step=itemized((step, *known.remarks)), remarks=()
         )
     if found.leader is None:
         return _leader_unknown(facts, known, steps, findings)
@@ -301,7 +301,7 @@ def _leader_unknown(
     else:
         hidden = mute or [Step("", advice), *ignored]
     steps = [step._replace(fault="") if step.fault == reason else step for step in steps]  # say it once
-    step = joined("; ", (_joined((*steps, *hidden, *warnings[:1])) or advice, *known.remarks))
+    step = itemized((_joined((*steps, *hidden, *warnings[:1])) or advice, *known.remarks))
     return known._replace(reason=reason, next_step=step, remarks=tuple(hints))
 
 
@@ -458,7 +458,7 @@ def _without_promotions(known: Condition, members: Quorum) -> Condition:
 
 
 def _joined(steps: Sequence[Step]) -> str | None:
-    return joined("; ", (step.text for step in steps)) or None
+    return itemized(step.text for step in steps) or None
 
 
 def _inspected_follower(facts: ClusterFacts, found: Condition) -> ServerName | None:

@@ -10,7 +10,7 @@ from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.next_step import receiving
 from raft_dissect.diagnosis.words import server
 from raft_dissect.results.condition import Condition, rendered
-from raft_dissect.util.references import joined
+from raft_dissect.util.references import itemized
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -72,7 +72,7 @@ def _judged(facts: ClusterFacts, view: HostView, cluster: Condition, findings: S
     elif state == "healthy" and what.startswith("follows"):
         what += ", and keeps up"
     if state in ("healthy", "degraded") or steps:
-        step: str | None = joined("; ", (step.text for step in steps)) or None
+        step: str | None = itemized(step.text for step in steps) or None
     else:
         step = _advice(view, cluster, state)
     is_said = view.is_stopped or view.is_paused  # by the finding
