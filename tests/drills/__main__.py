@@ -48,7 +48,12 @@ def _judge(options: argparse.Namespace) -> int:
     from tests.drills.judging import judge_all
 
     return judge_all(
-        options.folders, keep=options.keep, jobs=options.jobs, with_members=options.members, arrivals=options.arrivals
+        options.folders,
+        keep=options.keep,
+        jobs=options.jobs,
+        with_members=options.members,
+        arrivals=options.arrivals,
+        merged=options.merged,
     )
 
 
@@ -91,7 +96,9 @@ def _parser() -> argparse.ArgumentParser:
     judge.add_argument("--keep", type=Path, metavar="FOLDER", help="copy the captures of failing views here")
     judge.add_argument("--jobs", type=int, default=os.cpu_count(), metavar="N", help="processes (default: all cores)")
     judge.add_argument("--members", action="store_true", help="pass the member list also where none was drawn")
-    judge.add_argument("--arrivals", type=int, metavar="SEED", help="judge short views from random moments instead")
+    drawn = judge.add_mutually_exclusive_group()
+    drawn.add_argument("--arrivals", type=int, metavar="SEED", help="judge short views from random moments instead")
+    drawn.add_argument("--merged", type=int, metavar="SEED", help="judge such views of several members together")
     return parser
 
 

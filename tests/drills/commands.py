@@ -37,7 +37,7 @@ def resolving(hosts: Mapping[str, str]) -> AbstractContextManager[object]:
 
 
 def diagnose(capture: Path, options: Sequence[str] = (), commands: Sequence[str] = COMMANDS) -> Output:
-    """A command that prints nothing, as for a capture without Raft traffic, makes no statement."""
+    """`options` may end with further files. A command that prints nothing, as without Raft, makes no statement."""
     printed, crashes = {}, []
     for command in commands:
         try:

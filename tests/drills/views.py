@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 _FILE_HEADER = 24
 _RECORD = struct.Struct("<IIII")
 _VISIT_SECONDS = 8, 35
+_MERGED_FILES = 2, 3
 
 
 def random_arrivals(truth: Truth, seed: int) -> list[View]:
@@ -27,6 +28,13 @@ def random_arrivals(truth: Truth, seed: int) -> list[View]:
         begin = chance.uniform(whole.begin, whole.end - seconds)
         views.append(replace(whole, window=f"arrival{seed}", begin=begin, end=begin + seconds, member_list=""))
     return views
+
+
+def merged_visits(truth: Truth, seed: int) -> list[tuple[View, ...]]:
+    """Random arrivals at two or three members, whose files the operator passes together; the last to end comes last."""
+    chance, views = random.Random(f"merged {seed} {truth.seed}"), random_arrivals(truth, seed)
+    drawn = (chance.sample(views, count) for count in _MERGED_FILES if count <= len(views))
+    return [tuple(sorted(group, key=lambda view: view.end)) for group in drawn]
 
 
 def extract(recording: Path, view: View, folder: Path) -> tuple[Path, float | None]:
