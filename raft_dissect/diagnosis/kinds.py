@@ -722,6 +722,13 @@ KINDS: dict[str, Kind] = {
     ),
     "clocks_differ": Kind("a server's clock differs from the other servers' clocks", None, topics=("clocks",)),
     "begun_midway": Kind("the capture began after the servers had connected", knowledge.begun_midway, of_capture=True),
+    "staggered_files": Kind(
+        "merged files cover different periods",
+        None,
+        of_capture=True,
+        evidence_detector=knowledge.staggered_files,
+        topics=("capture",),
+    ),
     "translated_sources": Kind(
         "Raft traffic comes from addresses at which no server listens, so its senders are unknown",
         None,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.thresholds import STABLE_NS
 from raft_dissect.diagnosis.findings import Advice, Description, Finding
 from raft_dissect.diagnosis.visibility import unseen_leaders
 from raft_dissect.diagnosis.words import listed, server, servers
@@ -12,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raft_dissect.cluster.facts import ClusterFacts, ListProblem
+    from raft_dissect.cluster.network.evidence import Evidence
 
 _MIN_REQUESTS = 3
 """Minimum number of unanswered requests that indicates missing responses."""
@@ -85,6 +87,21 @@ def captured_one_way(facts: ClusterFacts) -> Iterator[Finding]:
             Advice("capture both directions, with a filter such as `port 9000` instead of `dst port 9000`"),
             (),
             (),
+        )
+
+
+def staggered_files(_: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
+    """Report merged files of which some begin or end much later than others."""
+    first_ns, end = evidence.first_ns, evidence.end
+    starts = evidence.file_starts.starts(first_ns + STABLE_NS, end.time_ns)
+    if ends := evidence.file_ends.starts(first_ns, end.time_ns - STABLE_NS) + starts:
+        yield Finding.of(
+            "note",
+            "staggered_files",
+            Description("the files cover different periods", "each shows its servers only while it lasts"),
+            Advice("capture on all members at the same time, or also analyze each file alone"),
+            (),
+            sorted(ends),
         )
 
 

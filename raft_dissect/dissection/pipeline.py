@@ -131,6 +131,7 @@ class Dissection:
         self._time_ns = 0
         self._read_ahead_ns = NEVER_NS
         self._idle_until_ns = 0
+        self._is_merged = len(self.files) > 1
         self._begun = False
         self._nothing = MessageBatch.of([])  # the result of most ticks
         self._expired = MessageBatch.of([])
@@ -282,8 +283,9 @@ class Dissection:
         while begin < block.end:
             yield from self._pass(beats, times[begin], skips_idle=bool(every_ns))
             rest = block.part(begin, block.end)
+            self._reach(rest, begin)
             batch, begin = self._engine.feed_until(rest, beats.next_ns, every_ns, self._read_ahead_ns)
-            self._time_ns = times[begin - 1]
+            self._reach(rest, begin - 1)
             beats.skip_to(self._engine.statistics.last_ns or 0)
             yield batch, None
 
@@ -362,7 +364,8 @@ class Dissection:
         if isinstance(item, TlsSecrets):
             return MessageBatch.of([])
         if isinstance(item, PacketBlock):
-            self._time_ns = item.columns.times[item.end - 1]
+            self._reach(item, item.begin)
+            self._reach(item, item.end - 1)
             batch = engine.feed_block(item)
             if self._long_waits is not None and engine.turns.has_statements and not self._is_before_period:
                 self._long_waits.take(item, engine.turns.waits)
@@ -378,6 +381,12 @@ class Dissection:
             return self._nothing
         self._time_ns = item.time_ns
         return MessageBatch.of(engine.feed_process(item) if isinstance(item, ProcessEvent) else engine.feed(item))
+
+    def _reach(self, block: PacketBlock, row: int) -> None:
+        """Advance the time to a packet."""
+        self._time_ns = block.columns.times[row]
+        if self._is_merged:
+            self.observations.file_reaches(block.file, self._time_ns)
 
     def _inspected(self, facts: HostFacts, place: Place) -> None:
         """Keep an inspection. The newest member list is used; a supplied one only gets its resolved names."""

@@ -557,6 +557,8 @@ class Observations:
         self.supplied_ports: frozenset[int] = frozenset()
         self.drops = Timeline()
         """The periods in which the capture itself dropped packets."""
+        self.files: dict[int, tuple[int, int]] = {}
+        """If several files are merged: the times of the first and the latest packet of each."""
         self.clients = ClientActivity()
         self.heartbeats = ExpectedHeartbeats()
         self.records: list[TlsRecord] | None = None
@@ -583,6 +585,18 @@ class Observations:
             self.lifecycle.append(event)
         elif event.error == "refused" and event.peer is not None and event.source:
             self.route(event.source, event.peer).mark("refused", event.place)
+
+    def file_reaches(self, file: int, time_ns: int) -> None:
+        """Record that one of several files has a packet at a time, in nanoseconds since the epoch.
+
+        Call it before a file's first packet is processed: the bytes that precede a new file are no drop to bridge.
+        """
+        if file not in self.files:
+            for connection in (connection for _, _, route in self.all_routes() for connection in route.open):
+                connection.sent.confirm_pause(time_ns)
+                connection.served.confirm_pause(time_ns)
+        first_ns, last_ns = self.files.get(file, (time_ns, time_ns))
+        self.files[file] = first_ns, max(last_ns, time_ns)
 
     def dropped(self, first_ns: int, last_ns: int) -> None:
         """Record a period in which the capture dropped packets, in nanoseconds since the epoch."""

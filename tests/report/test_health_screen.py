@@ -47,8 +47,7 @@ def test_an_estimate_is_marked_at_the_state():
 
 
 def test_each_cluster_has_a_coloured_state():
-    """The first cluster's capture ends long before that of the second, so that its leader has fallen silent."""
     files = PCAPS / "dq4-dqlite-1.18.6.pcap", TEST_DATA / "situations/handover.pcap"
     out = run_on_terminal("health", *map(str, files)).out
-    assert out.startswith("cluster 1: \x1b[31mno leader\x1b[0m since")
+    assert out.startswith("cluster 1: \x1b[1munknown\x1b[0m: ")
     assert "\n\ncluster 2: \x1b[33mdegraded\x1b[0m: server 1 is leader" in out

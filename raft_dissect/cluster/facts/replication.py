@@ -251,6 +251,7 @@ class WriteDoubt(NamedTuple):
         "locked",
         "dropped",
         "incomplete",
+        "file_ended",
         "truncated",
         "idle",
         "no_client",
@@ -277,7 +278,8 @@ class WriteDoubt(NamedTuple):
     """How long a write took, how long it has been waiting, or how long writes have been failing.
 
     With `dropped`, an entry has been waiting for this long, but its acknowledgement may be missing from the capture.
-    With `incomplete`, the capture dropped packets at most this long ago.
+    With `incomplete`, the capture dropped packets at most this long ago. With `file_ended`, one of the
+    merged files ended this long ago.
     With `idle`, the log of LXD or Incus has not been written for this long. With `no_client`, `server` has had no
     client connection for this long, while all other members sent statements. With `behind`, `server` has been seen to
     lack many entries for this long. With `loss`, several segments were lost within this time. With `contended`, many

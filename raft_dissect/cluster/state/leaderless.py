@@ -12,7 +12,7 @@ from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.hosts import has_no_quorum, is_unreachable, sole_leader
 from raft_dissect.cluster.state.losses import is_lossy
-from raft_dissect.cluster.state.observable import bypasses_capture, observable
+from raft_dissect.cluster.state.observable import bypasses_capture, is_in_all_files, observable
 from raft_dissect.cluster.state.out_of_reach import may_be_led_elsewhere
 from raft_dissect.cluster.state.quorum import possible_successors, quorum, shortages
 from raft_dissect.cluster.state.visibility import is_refused_for_leader
@@ -40,7 +40,7 @@ def settled(facts: ClusterFacts, gaps: Sequence[Leaderless], evidence: Evidence 
     periods, leaderless, unknown = _Periods(facts, evidence), [], []
     for gap in gaps:
         seen = (gap.first, gap.last) if evidence is None else observable(gap.first, gap.last, evidence)
-        found = "dropped" if seen is None else periods.judge(gap, doubts.get(gap.first))
+        found = _why_incomplete(gap, evidence) if seen is None else periods.judge(gap, doubts.get(gap.first))
         if not isinstance(found, Leaderless):
             unknown.append(LeaderUnknown(gap.first, gap.last, found, _kept_responding(gap, facts, evidence)))
         elif seen is not None and seen != gap[:2]:
@@ -49,6 +49,11 @@ def settled(facts: ClusterFacts, gaps: Sequence[Leaderless], evidence: Evidence 
         else:
             leaderless.append(found)
     return facts._replace(leaderless=tuple(leaderless), leader_unknown=tuple(unknown))
+
+
+def _why_incomplete(gap: Leaderless, evidence: Evidence | None) -> LeaderUnknownCause:
+    """Tell a period with dropped packets from one that lies between two files."""
+    return "dropped" if evidence and evidence.own_drops.within(gap.first.time_ns, gap.last.time_ns) else "one_place"
 
 
 def _kept_responding(gap: Leaderless, facts: ClusterFacts, evidence: Evidence | None) -> bool:
@@ -177,6 +182,7 @@ class _Periods:
         )
         if gap.begins and self._evidence is not None:  # the capture may have dropped the observer's own outage
             is_blind |= bool(self._evidence.drops.within(gap.first.time_ns - thresholds.RETRY_NS, gap.first.time_ns))
+        is_blind |= self._evidence is not None and not is_in_all_files(gap.first, gap.last, self._evidence)
         return not is_blind or _others_kept_campaigning(facts, gap, self._evidence)
 
     def _unprobed(self, gap: Leaderless) -> Quorum:

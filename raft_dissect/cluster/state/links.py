@@ -14,6 +14,7 @@ from raft_dissect.cluster.state.forgotten import with_forgotten
 from raft_dissect.cluster.state.hosts import lacks_address
 from raft_dissect.cluster.state.intermittent import is_intermittent
 from raft_dissect.cluster.state.losses import is_lossy, lossy_links
+from raft_dissect.cluster.state.observable import is_outdated
 from raft_dissect.cluster.state.outages import (
     SUSTAINED_NS,
     Outage,
@@ -48,7 +49,7 @@ def link_faults(facts: ClusterFacts, failed: Sequence[Outage], evidence: Evidenc
     failed = [since_reboot(outage, evidence) if outage.is_up else outage for outage in failed]
     losses = lossy_links(facts, evidence)
     blocked = [until_overheard(fault, facts, evidence) for fault in _blocked_links(facts, failed, losses, evidence)]
-    blocked = [_until_unsent(fault, facts) for fault in blocked]
+    blocked = [_until_untested(fault, facts, evidence) for fault in blocked]
     blocked = [fault._replace(kind="blocked") if _may_lack_acks(fault, blocked) else fault for fault in blocked]
     found = (*losses, *blocked)
     found = tuple(fault._replace(is_selective=True) if _passes_probes(fault, facts) else fault for fault in found)
@@ -56,10 +57,14 @@ def link_faults(facts: ClusterFacts, failed: Sequence[Outage], evidence: Evidenc
     return tuple(sorted(with_forgotten(faults, facts.unreached, evidence), key=lambda fault: fault.place))
 
 
-def _until_unsent(fault: LinkFault, facts: ClusterFacts) -> LinkFault:
-    """End a fault with its last evidence, if the sender's host has since stopped the attempts that would test it."""
+def _until_untested(fault: LinkFault, facts: ClusterFacts, evidence: Evidence) -> LinkFault:
+    """End a fault with its last evidence, if the sender's host has since stopped the attempts, or their file ended."""
+    cut = evidence.end_of_file(fault.last)
+    is_unseen = cut is not None and is_outdated(cut, evidence.end)
     is_unsent = any(view.server == fault.sender and fault.receiver in view.attempts.unsent for view in facts.hosts)
-    return fault._replace(ended=fault.last, may_continue=True) if is_unsent and not fault.ended else fault
+    return (
+        fault._replace(ended=fault.last, may_continue=True) if (is_unsent or is_unseen) and not fault.ended else fault
+    )
 
 
 def _may_lack_acks(fault: LinkFault, faults: Iterable[LinkFault]) -> bool:

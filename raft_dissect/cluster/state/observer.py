@@ -18,7 +18,7 @@ from raft_dissect.cluster.network.loss_rates import may_be_own_loss
 from raft_dissect.cluster.state.backoff import all_back_ns, reconnected_ns
 from raft_dissect.cluster.state.causes import attempts, verdict
 from raft_dissect.cluster.state.hosts import may_lead_unseen
-from raft_dissect.cluster.state.observable import observable
+from raft_dissect.cluster.state.observable import end_of_its_file, is_outdated, observable, with_unseen_past
 from raft_dissect.cluster.state.observer_hosts import ObserverHosts
 
 if TYPE_CHECKING:
@@ -43,8 +43,10 @@ class Observers:
     """The servers that made the attempts. They are suspects too, until a witness clears them."""
 
     def __init__(self, outages: Sequence[Outage], facts: ClusterFacts, evidence: Evidence) -> None:
-        self._rebound, self._elections, self._evidence = facts.rebindings, facts.elections, evidence
+        self._rebound = [with_unseen_past(found, evidence) for found in facts.rebindings]
+        self._elections, self._evidence = facts.elections, evidence
         self._vantage, self._hosts, self._leaders = facts.vantage, facts.hosts, facts.leaders
+        self._unreached = facts.unreached
         self._own = ObserverHosts(facts, evidence)
         self._may_lead = {name for view in facts.hosts[:1] for name in may_lead_unseen(facts, view)}
         self._stuck = {(view.server, peer) for view in facts.hosts for peer in view.unacknowledging}
@@ -60,6 +62,22 @@ class Observers:
         """Return the observable part of an episode, with the outcomes for both addresses and for the observer."""
         if episode.evidence in ("host", "probe"):
             return episode  # neither depends on the capture, or on a connection that the peer opens
+        cut = end_of_its_file(episode, self._unreached, self._evidence)
+        return self._from_traffic(episode) if cut is None else self._from_one_file(episode, cut)
+
+    def _from_one_file(self, episode: Episode, cut: Place) -> Episode | None:
+        """Judge an episode by the time until its file ended. Another file's packets are no witnesses."""
+        evidence = self._evidence
+        if cut.time_ns - episode.begun.time_ns < evidence.timing.hung_ns and not episode.attempts & _DIRECT:
+            return None
+        by_host = self._own.judge(episode, is_failing=episode.server in self._outages)  # only for ongoing episodes
+        seen = self._from_traffic(episode if by_host else episode._replace(ended=cut))
+        if seen is None or seen.ended not in (None, cut):
+            return seen
+        is_stale = is_outdated(cut, episode.ended or evidence.end)
+        return seen._replace(ended=episode.ended, unwatched=seen.unwatched or (cut if is_stale else None))
+
+    def _from_traffic(self, episode: Episode) -> Episode | None:
         if episode.server in self._own.untested:
             return None
         if episode.server in self._own.misled:

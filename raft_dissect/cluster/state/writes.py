@@ -243,7 +243,7 @@ def _doubts(facts: ClusterFacts, evidence: Evidence) -> Iterator[WriteDoubt]:
         yield WriteDoubt("distant", min(distant.values()))
     yield from (WriteDoubt("contended", 0.0) for clients in activities if _is_contended(clients, end_ns))
     for since_ns in sorted(waiting.values()):
-        if evidence.drops.within(since_ns, end_ns):
+        if evidence.own_drops.within(since_ns, end_ns):
             yield WriteDoubt("dropped", (end_ns - since_ns) / 1e9)
 
 
@@ -256,9 +256,12 @@ def _is_contended(clients: ServerActivity, end_ns: int) -> bool:
 
 
 def _recent_drops(evidence: Evidence) -> Iterator[WriteDoubt]:
-    """Yield a doubt if the capture dropped packets so recently that a fault may not show yet."""
+    """Yield a doubt if the capture dropped packets, or a file ended, so recently that a fault may not show yet."""
     if is_blind(evidence):
         yield WriteDoubt("incomplete", evidence.timing.hung_ns / 1e9)
+    end_ns = evidence.end.time_ns  # with slow timers, the servers that only an ended file shows still seem to follow
+    if ended := evidence.file_ends.within(end_ns - evidence.timing.following_ns, end_ns - thresholds.UNANSWERED_NS):
+        yield WriteDoubt("file_ended", (end_ns - ended.time_ns) / 1e9)
 
 
 def _truncations(evidence: Evidence, progresses: Sequence[Progress]) -> Iterator[WriteDoubt]:

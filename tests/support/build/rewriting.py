@@ -102,6 +102,13 @@ def without_sender(blocks: Sequence[Block], host: str) -> list[Block]:
     return [block for block in blocks if _tcp_source(block) != ip_address(host).packed]
 
 
+def at_host(blocks: Sequence[Block], host: str) -> list[Block]:
+    """The IPv4 packets that a capture on one host would hold."""
+    packed = IPv4Address(host).packed
+    packets = ((block, _split(block)[2] if block.type == _PACKET else None) for block in blocks)
+    return [block for block, data in packets if data is None or packed in (data[12:16], data[16:20])]
+
+
 def only_tcp(blocks: Sequence[Block]) -> list[Block]:
     """What the filter `port 9000` leaves: no ARP and no ICMP."""
     return [block for block in blocks if block.type != _PACKET or _tcp_source(block)]

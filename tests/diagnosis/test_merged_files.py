@@ -1,0 +1,128 @@
+"""Files from several members, which were started and stopped by hand. Each shows only its member's connections."""
+
+import json
+
+import pytest
+
+from raft_dissect import analyze
+from raft_dissect.cluster.network.file_boundaries import file_boundaries
+from raft_dissect.util.units import SECOND_NS
+from tests.support.build import rewriting
+from tests.support.drive.command import run
+from tests.support.paths import TEST_DATA
+
+_UNPLUGGED = TEST_DATA / "situations/unplugged-same-network.pcap"
+"""39 s at the leader, 10.77.0.1. 10.77.0.2 loses power after 3 s, and 10.77.0.3 keeps following."""
+_HEALTHY = TEST_DATA / "situations/one-follower-disk-slow.pcap"
+"""20 s in which 10.77.0.2 leads, and 10.77.0.1 and 10.77.0.3 follow."""
+
+
+def stored(name):
+    return sorted(map(str, TEST_DATA.glob(f"merged/{name}.*")))
+
+
+@pytest.fixture
+def captured(tmp_path):
+    """Write the part of a capture that a host would have seen from `first` to `last`, in seconds from its start."""
+
+    def write(capture, host, first, last):
+        blocks = rewriting.read(capture)
+        until_ns = rewriting.span(blocks)[0] + int(last * 1e9)
+        part = rewriting.at_host(rewriting.prefix(rewriting.suffix(blocks, first), until_ns), host)
+        return str(rewriting.write(part, tmp_path / f"{host}-{first}-{last}.pcapng"))
+
+    return write
+
+
+def alarms(files):
+    return {(found.kind, found.servers[0]): found for found in analyze(files).findings if found.severity != "note"}
+
+
+def test_a_follower_whose_file_ends_first_has_not_gone_missing():
+    """10.77.0.2 follows until its file ends. That of the other follower begins 35 s later."""
+    files = stored("follower-ends-early")
+    assert [finding.kind for finding in analyze(files).findings] == ["staggered_files"]
+    assert "unresponsive" not in run("events", *files).out
+    assert run("health", *files).out.startswith("unknown: server 10.77.0.3 is leader")
+
+
+def test_heartbeats_that_end_with_a_file_show_no_outage(captured):
+    files = captured(_HEALTHY, "10.77.0.2", 0, 4), captured(_HEALTHY, "10.77.0.3", 16, 20)
+    (facts,) = analyze(files).all_clusters
+    assert (facts.leaderless, facts.absences) == ((), ())
+
+
+def test_a_period_between_two_files_is_not_called_a_drop(captured):
+    encrypted = TEST_DATA / "situations/tls-unplugged.pcap"
+    (facts,) = analyze([captured(encrypted, "10.77.0.1", 0, 2), captured(encrypted, "10.77.0.1", 15, 20)]).all_clusters
+    assert [gap.cause for gap in facts.leader_unknown] == ["one_place"]
+
+
+def test_only_a_period_that_no_file_covers_is_a_break():
+    periods = [(first * SECOND_NS, last * SECOND_NS) for first, last in ((0, 30), (10, 20), (25, 40), (50, 60))]
+    breaks = file_boundaries(periods, 60 * SECOND_NS, SECOND_NS, lambda *_: None).breaks
+    assert [round(edge.time_ns / SECOND_NS) for edge in breaks.edges] == [40, 50]
+
+
+def test_the_file_of_a_restarting_standby_does_not_show_that_the_leader_stopped():
+    """fd77::4 leads throughout. An earlier file from another follower makes it look like the capture point."""
+    assert "no_leader" not in {kind for kind, _ in alarms(stored("restart-loop"))}
+
+
+def test_a_follower_whose_file_has_ended_is_not_healthy_until_its_next_response_is_due():
+    """Heartbeats are 3 s apart. 10.77.0.1 hangs 1 s after its file has ended, and 5.5 s before the other one ends."""
+    assert run("health", *stored("slow-timers")).out.startswith("unknown: server 10.77.0.3 is leader, but one of the")
+
+
+def test_a_member_without_routes_implicates_no_peer_after_its_file_has_ended():
+    """`health --write` on 10.77.0.3, which has lost its routes, and on 10.77.0.4. That on 10.77.0.6 comes later."""
+    assert "server_gone" not in {kind for kind, _ in alarms(stored("no-route"))}
+
+
+def test_servers_that_cannot_see_the_new_leader_do_not_prove_that_there_is_none():
+    """Of six members, leader 6 hangs and stand-by 4 is killed. Voters 1, 2 and 5 remain, and 1 stops capturing."""
+    assert run("health", "--json", *stored("two-faults")).records[0]["state"] == "unknown"
+
+
+def test_a_fault_counts_for_some_seconds_after_its_file(captured):
+    files = captured(_UNPLUGGED, "10.77.0.1", 0, 20), captured(_UNPLUGGED, "10.77.0.3", 0, 25)
+    assert "server 10.77.0.2 is unreachable" in run("health", *files).out
+    assert "staggered_files" not in {finding.kind for finding in analyze(files).findings}
+
+
+def test_a_fault_that_no_file_shows_any_longer_stays_reported_without_an_end(captured):
+    files = captured(_UNPLUGGED, "10.77.0.1", 0, 20), captured(_UNPLUGGED, "10.77.0.3", 0, 34)
+    assert alarms(files)["server_gone", "10.77.0.2"].may_continue
+    assert json.loads(run("health", "--json", *files).out)["missing"] == []
+
+
+def test_the_end_of_another_file_does_not_outdate_a_fault(captured):
+    """The leader retransmits after 16 s, and then not again before the end."""
+    files = captured(_UNPLUGGED, "10.77.0.1", 0, 29), captured(_UNPLUGGED, "10.77.0.3", 0, 18)
+    assert "server 10.77.0.2 is unreachable" in run("health", *files).out
+
+
+def test_a_blocked_link_stays_reported_after_a_period_that_no_file_covers():
+    """A firewall at 10.77.0.3 drops all connections. The leader's file ends 24 s before the other two begin."""
+    assert alarms(stored("firewall"))["firewall", "10.77.0.3"].may_continue
+
+
+@pytest.mark.parametrize(("name", "victim"), [("virtual-address", "fd77::3"), ("duplicate-address", "fd77::1")])
+def test_the_file_of_a_member_that_lost_its_address_implicates_no_peer(name, victim):
+    """The peers' responses go to the other holder of the address."""
+    assert {server for _, server in alarms(stored(name))} == {victim}
+
+
+@pytest.mark.parametrize("seconds", [2, 10, 25])
+def test_the_parts_of_a_rotation_are_one_capture(captured, seconds):
+    parts = captured(_UNPLUGGED, "10.77.0.1", 0, seconds), captured(_UNPLUGGED, "10.77.0.1", seconds + 1e-6, 40)
+    files = parts, captured(_UNPLUGGED, "10.77.0.1", 0, 40)
+    rotated, whole = ([(found.kind, found.text) for found in analyze(each).findings] for each in files)
+    assert rotated == whole
+
+
+def test_files_from_two_members_are_no_rotation_however_soon_the_second_begins(captured):
+    files = captured(_UNPLUGGED, "10.77.0.1", 0, 2), captured(_UNPLUGGED, "10.77.0.3", 2.1, 30)
+    assert [finding.kind for finding in analyze(files).findings if finding.kind != "begun_midway"] == [
+        "staggered_files"
+    ]
