@@ -215,7 +215,8 @@ def _recent_outage(facts: ClusterFacts, watched: Sequence[ServerName]) -> Step |
 
 def broken_connection(facts: ClusterFacts, watched: Collection[ServerName]) -> Step | None:
     """Return the doubt about a leader's Raft connection that has just ended in a check, although both ends run."""
-    leadership, absent = health(facts).leader if facts.hosts else None, {found.server for found in facts.absences}
+    current, absent = health(facts).leader, {found.server for found in facts.absences}
+    leadership = (current or facts.last_active_leader) if facts.hosts else None
     if leadership is None or facts.end is None or leadership.leader in absent:
         return None
     leader, since_ns = leadership.leader, max(facts.end.time_ns - STABLE_NS, leadership.first.time_ns)
@@ -227,8 +228,9 @@ def broken_connection(facts: ClusterFacts, watched: Collection[ServerName]) -> S
     }
     if not (names := sorted(peers.intersection(watched) - absent, key=str)):
         return None
+    which = "the leader" if current else f"the last leader ({server(leader)})"
     return Step(
-        f"a Raft connection between the leader and {servers(names)} broke moments ago",
+        f"a Raft connection between {which} and {servers(names)} broke moments ago",
         "check their logs, and any firewall or proxy between them; capture for longer",
     )
 

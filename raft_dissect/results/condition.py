@@ -302,7 +302,14 @@ def _leader_unknown(
         hidden = mute or [Step("", advice), *ignored]
     steps = [step._replace(fault="") if step.fault == reason else step for step in steps]  # say it once
     step = itemized((_joined((*steps, *hidden, *warnings[:1])) or advice, *known.remarks))
-    return known._replace(reason=reason, next_step=step, remarks=tuple(hints))
+    return known._replace(reason=reason, next_step=step, remarks=(*hints, *_unexplained_resets(facts, findings)))
+
+
+def _unexplained_resets(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
+    """Name the last leader's connections that have just broken, unless a voter has a known fault."""
+    voters = voters_of(facts)
+    is_explained = not _affected(filter(is_ongoing, findings)).isdisjoint(voters)
+    return [] if is_explained or (broken := broken_connection(facts, voters)) is None else [broken.text]
 
 
 def _leader_since(facts: ClusterFacts, current: Leadership) -> Place | None:

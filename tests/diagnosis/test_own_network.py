@@ -466,3 +466,11 @@ def test_a_leader_that_cannot_reconnect_to_its_only_follower_is_not_unresponsive
     found = line("peer-out-of-files.deposed")
     assert "server node3.lab.test is unreachable" in found
     assert "node1.lab.test is unresponsive" not in found
+
+
+@pytest.mark.parametrize("role", ["follower", "leader"])
+def test_a_leader_whose_connections_were_reset_a_second_ago_implicates_no_follower(role):
+    """The outbound connections of 10.77.0.5 are killed every 3 s. The check ends before it has reconnected."""
+    found = line(f"leader-just-reset.{role}")
+    assert found.startswith("unknown: a Raft connection between the last leader (server 10.77.0.5) and server")
+    assert "no connection from its peers" not in found

@@ -179,7 +179,10 @@ def is_uncontacted(facts: ClusterFacts, view: HostView) -> bool:
         return False
     if may_be_electing(facts, view) and not view.attempts.is_turned_away:
         return False
-    is_due = (facts.end or view.place).time_ns - view.first.time_ns >= facts.timing.following_ns
+    end_ns = (facts.end or view.place).time_ns
+    # If a leader has only just lost its connections, it or a candidate may still open a new one.
+    was_led = any(end_ns - found.last.time_ns < facts.timing.campaign_ns for found in facts.leaders)
+    is_due = end_ns - view.first.time_ns >= facts.timing.following_ns and (view.attempts.is_turned_away or not was_led)
     is_settled = view.place.time_ns - process.started_ns >= facts.timing.reconnect_ns
     is_led = view.attempts.is_turned_away and facts.current_leader is not None
     return is_due and is_settled and (is_led or has_responding_quorum(facts, view))
