@@ -214,6 +214,8 @@ def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
     name, text, advice = describe(proving, link, span)
     if receiver == facts.vantage and all(fault.is_unsent for fault in proving):  # the requests do arrive
         advice = Advice(f"check whether {server(receiver)} drops ARP or ICMPv6")
+    elif name == "lost_one_way" and (common := _for_common_sender(facts, proving)):
+        advice = common
     return Finding.of(
         severity="warning" if name in ("firewall", "partition") else "problem",
         kind=name,
@@ -223,6 +225,17 @@ def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
         evidence=dict.fromkeys(place for fault in faults for place in (fault.place, fault.last)),
         ended=ended,
     )._replace(may_continue=ended is not None and any(fault.may_continue for fault in faults))
+
+
+def _for_common_sender(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Advice | None:
+    """Return the advice if the only sender's packets to another running server are lost too, so that it is common."""
+    fault, *_ = faults
+    others = (other for other in facts.link_faults if other.sender == fault.sender and other.kind == "blocked")
+    lost = {other.receiver for other in others if _overlap(fault, other, facts)}
+    if fault.is_unsent or len(lost) < 2 or any(other.sender != fault.sender for other in faults):
+        return None
+    name, peers = server(fault.sender), servers(sorted(lost, key=str))
+    return Advice(f"check the link and the firewall of {name} first, then the path, then rules against it at {peers}")
 
 
 def _open_the_port(faults: Sequence[LinkFault]) -> Advice:

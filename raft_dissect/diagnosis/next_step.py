@@ -352,9 +352,12 @@ def _remedy(facts: ClusterFacts, finding: Finding) -> Step | None:
     if not proofs:
         fault = f"cannot be reached from {servers(finding.servers[1:])}"
         return Step(fault, "check the firewalls and the network between them")
-    if is_sending(facts, name) and name not in facts.still_missing and all(fault.is_by_receiver for fault in proofs):
-        senders = servers(sorted({fault.sender for fault in proofs}, key=str))  # it may have banned only these
-        return Step(f"rejects the connections from {senders}", "check its firewall for a ban or a closed port")
+    senders = sorted({fault.sender for fault in proofs}, key=str)
+    is_working = is_sending(facts, name) and name not in facts.still_missing
+    if is_working and all(fault.is_by_receiver for fault in proofs):  # it may have banned only these senders
+        return Step(f"rejects the connections from {servers(senders)}", "check its firewall for a ban or a closed port")
+    if is_working and senders == [facts.vantage]:  # the rule may be at any point of this one path
+        return Step(f"cannot be reached from {servers(senders)}", "check its firewall, then those on the path to it")
     return KINDS[finding.kind].remedy
 
 

@@ -176,7 +176,7 @@ def test_a_member_without_a_leader_is_not_told_that_no_action_is_needed():
     found = line("locked-without-leader")
     assert "no action" not in found
     assert found.startswith("unknown: ")
-    assert "server node2.lab.test is behind a firewall" in found
+    assert "server node2.lab.test cannot be reached from server node1.lab.test: check its firewall" in found
 
 
 def test_a_routing_rule_that_prohibits_connections_does_not_implicate_the_leaders_firewall():
@@ -466,6 +466,11 @@ def test_a_leader_that_cannot_reconnect_to_its_only_follower_is_not_unresponsive
     found = line("peer-out-of-files.deposed")
     assert "server node3.lab.test is unreachable" in found
     assert "node1.lab.test is unresponsive" not in found
+
+
+def test_a_member_whose_packets_reach_no_peer_is_checked_before_them():
+    """A switch drops the TLS handshakes from and to 10.77.0.2."""
+    assert "check the link and the firewall of server 10.77.0.2 first" in line("hellos-dropped-on-path")
 
 
 @pytest.mark.parametrize("role", ["follower", "leader"])
