@@ -137,12 +137,23 @@ def not_seen_to_recover(findings: Sequence[Finding]) -> Iterator[Step]:
 
 
 def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
+    """Describe slow paths, the `notable` findings, and what else the inspected hosts suggest."""
+    steps = (
+        Step(_with_tense(found), _CHECK_RESTART if found.kind == "server_restarted" else found.action)
+        for found in notable(facts, findings)
+    )
+    named = {name for finding in findings if is_ongoing(finding) for name in finding.servers[:1]}
+    hints = (hint for view in facts.hosts for hint in host_hints(facts, view, named | facts.still_missing))
+    return [step.text for step in (*slow_path(facts, findings), *steps, *hints)]
+
+
+def notable(facts: ClusterFacts, findings: Sequence[Finding]) -> list[Finding]:
     """Return the findings that leave the state as it is, but may explain the operator's trouble; one of each kind.
 
     A check of the hosts lasts only seconds, so a fault that has ended in it is likely to recur. In other captures,
     only a recent outage counts, or a server that was not seen to return.
     """
-    found: dict[str, Step] = {}
+    found: dict[str, Finding] = {}
     named = {name for finding in findings if is_ongoing(finding) for name in finding.servers[:1]}
     for finding in (finding for finding in findings if not _is_slow_path(finding)):
         kind = KINDS[finding.kind]
@@ -157,10 +168,8 @@ def clues(facts: ClusterFacts, findings: Sequence[Finding]) -> list[str]:
         )
         may_be_missing = finding.may_continue and kind.subject == "absence"
         if (facts.hosts or may_be_missing or _is_recent_outage(facts, finding)) and is_notable and not is_said:
-            action = _CHECK_RESTART if finding.kind == "server_restarted" else finding.action
-            found.setdefault(finding.kind, Step(_with_tense(finding), action))
-    hints = (hint for view in facts.hosts for hint in host_hints(facts, view, named | facts.still_missing))
-    return [step.text for step in (*slow_path(facts, findings), *found.values(), *hints)]
+            found.setdefault(finding.kind, finding)
+    return [*found.values()]
 
 
 def _is_recent_outage(facts: ClusterFacts, finding: Finding) -> bool:

@@ -32,6 +32,7 @@ from raft_dissect.diagnosis.next_step import (
     just_back,
     next_steps,
     not_seen_to_recover,
+    notable,
     remarks,
     slow_path,
 )
@@ -334,8 +335,8 @@ def _asides(facts: ClusterFacts, findings: Sequence[Finding], *, has_fault: bool
         own = *_just_over(facts, findings), *(misdirected(facts, view) for view in facts.hosts)
         texts = [step.text for step in (*steps, *own) if step]
         return [*_slow_followers(facts, findings), *texts, *impact_on_clients(facts, findings)]
-    restarted = [finding.servers[0] for finding in findings if finding.kind == "server_restarted" and facts.hosts]
-    returned = just_back(facts, findings, restarted[:1])  # the clues have the first finding of each kind
+    said = [found.servers[0] for found in notable(facts, findings) if found.kind in ("server_down", "server_restarted")]
+    returned = just_back(facts, findings, said)
     return [*_slow_followers(facts, findings), *clues(facts, findings), *(step.text for step in returned)]
 
 

@@ -34,7 +34,7 @@ def test_a_spare_that_refused_twice_and_accepted_half_a_minute_later():
     stem = TEST_DATA / "reported" / "spare-refused-twice"
     arguments = "--members", f"{stem}.yaml", f"{stem}.pcap.xz"
     assert "Server fd77::1 was down for up to 30.1 s" in run("report", *arguments).out
-    assert "server fd77::1 was down recently" in run("health", *arguments).out
+    assert run("health", *arguments).out.count("server fd77::1 was down") == 1
 
 
 def test_an_unplugged_member_whose_own_capture_was_empty_meanwhile():
