@@ -348,7 +348,9 @@ def _not_running(facts: ClusterFacts, view: HostView, name: ServerName) -> Findi
         return _finding("not_running", name, text, Advice(f"{memory.check_memory(kills)}, and start it"), "problem")
     else:
         unchecked = "check its log, and its data directory with `sudo raft-dissect disk`"
-        advice = Advice(unchecked if host.is_damaged is None else "check its log, and start it")
+        is_unwritable = any(found.kind == "storage_unwritable" for found in _storage(view, name))
+        start = f"check its log, and start it{' once its storage works' if is_unwritable else ''}"
+        advice = Advice(unchecked if host.is_damaged is None else start)
         return _finding("not_running", name, Description("is not running", context=impact), advice)
     return _finding("not_running", name, text, _RUN_DISK, "problem")
 

@@ -105,7 +105,8 @@ def inspections(target: Target) -> Iterator[tuple[HostFacts, LocalServer | None]
     samples: deque[DiskWrites] = deque(maxlen=_DISK_SAMPLES)
     predecessors, errors = _Predecessors(), 0
     for number in count():
-        errors = errors if number % _DISK_SAMPLES else _write_errors(facts, server, target.folder)
+        has_exited = target.server is not None and server is None  # its disk's errors may be the reason
+        errors = errors if number % _DISK_SAMPLES or has_exited else _write_errors(facts, server, target.folder)
         if identity is not None and (sample := disk_writes(identity[0])) is not None:
             samples.append(sample)
             facts = facts._replace(write_ms=write_latency_ms(samples))

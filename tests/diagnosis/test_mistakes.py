@@ -70,6 +70,7 @@ from tests.support.paths import TEST_DATA
         ("leaders-crash", "the election was only", "healthy"),
         # The file system of member 1 has no inodes left, but 87 % of its blocks are free.
         ("no-inodes", "no free inode", "healthy"),
+        ("no-inodes", "start it once its storage works", "healthy"),
         # A damaged segment held the joins of the other two members, which now get status 403.
         ("log-truncated", "server node1 discarded damaged log segments", "healthy"),
         # Without --probe.

@@ -3,6 +3,7 @@
 import errno
 import os
 import time
+from itertools import islice
 
 import pytest
 
@@ -125,6 +126,14 @@ def test_a_list_does_not_give_the_roles_of_a_log_that_fails_with_io_errors(tmp_p
     monkeypatch.setattr(segments, "read_segment", fail)
     facts = stored_members.from_directory(str(tmp_path))
     assert (facts.is_unreadable, facts.members) == (True, (Member("10.0.0.1:9001", None, 1),))
+
+
+def test_the_errors_of_a_disk_outlast_the_server_that_they_stop(tmp_path, monkeypatch):
+    monkeypatch.setattr(inspection, "recent_write_errors", lambda *_: 3)
+    monkeypatch.setattr(inspection, "_reinspected", lambda *_: None)
+    (tmp_path / "info.yaml").write_text("Address: 10.0.0.1:9000\nID: 1\n")
+    target = Target(server=LocalServer(os.getpid(), "app", (), None, tmp_path))
+    assert {facts.write_errors for facts, _ in islice(inspections(target), 30)} == {3}
 
 
 def test_a_joining_server_is_not_taken_for_the_member_that_has_its_id(tmp_path):
