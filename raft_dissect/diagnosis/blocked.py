@@ -169,7 +169,10 @@ def _partition(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
         servers=ordered,
         evidence=dict.fromkeys(fault.place for fault in faults),
         ended=ended,
-    )._replace(effects=tuple(_retransmissions(facts, faults, ordered)))
+    )._replace(
+        effects=tuple(_retransmissions(facts, faults, ordered)),
+        may_continue=ended is not None and all(fault.may_continue for fault in faults if fault.ended),
+    )
 
 
 def _retransmissions(

@@ -638,6 +638,7 @@ class Observations:
         self.forgotten_ns = before_ns
         self.clients.forget(before_ns)
         self.drops.forget(before_ns)
+        self.files = {file: period for file, period in self.files.items() if period[1] >= before_ns}
         for activity in self.hosts.values():
             activity.timeline().forget(before_ns)
         for _, _, connections in self.all_routes():

@@ -178,7 +178,7 @@ class Observer:
         pauses = [(until.time_ns - since.time_ns, until.time_ns) for since, until in gaps if since and until]
         length_ns, until_ns = max(pauses, default=(0, 0))
         is_bridged = direction.activity.timeline().end_of(until_ns - length_ns) >= until_ns  # see `confirm_pause`
-        if length_ns > PAUSE_NS and is_bridged:
+        if length_ns > PAUSE_NS and (is_bridged or (self.observations.files and before.file != after.file)):
             self.observations.dropped(until_ns - length_ns, until_ns)
             self.observations.changes += 1
 

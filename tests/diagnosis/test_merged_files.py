@@ -1,11 +1,13 @@
 """Files from several members, which were started and stopped by hand. Each shows only its member's connections."""
 
 import json
+from pathlib import Path
 
 import pytest
 
 from raft_dissect import analyze
 from raft_dissect.cluster.network.file_boundaries import file_boundaries
+from raft_dissect.observed.observations import Observations
 from raft_dissect.util.units import SECOND_NS
 from tests.support.build import rewriting
 from tests.support.drive.command import run
@@ -52,15 +54,15 @@ def test_heartbeats_that_end_with_a_file_show_no_outage(captured):
     assert (facts.leaderless, facts.absences) == ((), ())
 
 
-def test_a_period_between_two_files_is_not_called_a_drop(captured):
+def test_the_time_between_two_captures_on_the_leader_is_no_outage(captured):
     encrypted = TEST_DATA / "situations/tls-unplugged.pcap"
     (facts,) = analyze([captured(encrypted, "10.77.0.1", 0, 2), captured(encrypted, "10.77.0.1", 15, 20)]).all_clusters
-    assert [gap.cause for gap in facts.leader_unknown] == ["one_place"]
+    assert [gap.cause for gap in facts.leader_unknown] == ["dropped"]
 
 
 def test_only_a_period_that_no_file_covers_is_a_break():
     periods = [(first * SECOND_NS, last * SECOND_NS) for first, last in ((0, 30), (10, 20), (25, 40), (50, 60))]
-    breaks = file_boundaries(periods, 60 * SECOND_NS, SECOND_NS, lambda *_: None).breaks
+    breaks = file_boundaries(periods, 60 * SECOND_NS, lambda *_: False).breaks
     assert [round(edge.time_ns / SECOND_NS) for edge in breaks.edges] == [40, 50]
 
 
@@ -105,6 +107,7 @@ def test_the_end_of_another_file_does_not_outdate_a_fault(captured):
 def test_a_blocked_link_stays_reported_after_a_period_that_no_file_covers():
     """A firewall at 10.77.0.3 drops all connections. The leader's file ends 24 s before the other two begin."""
     assert alarms(stored("firewall"))["firewall", "10.77.0.3"].may_continue
+    assert "is back" not in run("events", *stored("firewall")).out
 
 
 @pytest.mark.parametrize(("name", "victim"), [("virtual-address", "fd77::3"), ("duplicate-address", "fd77::1")])
@@ -121,8 +124,39 @@ def test_the_parts_of_a_rotation_are_one_capture(captured, seconds):
     assert rotated == whole
 
 
-def test_files_from_two_members_are_no_rotation_however_soon_the_second_begins(captured):
-    files = captured(_UNPLUGGED, "10.77.0.1", 0, 2), captured(_UNPLUGGED, "10.77.0.3", 2.1, 30)
-    assert [finding.kind for finding in analyze(files).findings if finding.kind != "begun_midway"] == [
-        "staggered_files"
-    ]
+@pytest.mark.parametrize("seconds", [12, 20])
+def test_a_rotation_during_an_outage_is_one_capture_despite_its_gap(captured, seconds):
+    """Only the retransmissions to the missing host are captured, which are many seconds apart."""
+    parts = captured(_UNPLUGGED, "10.77.0.2", 0, seconds), captured(_UNPLUGGED, "10.77.0.2", seconds + 1e-6, 40)
+    assert "staggered_files" not in {found.kind for found in analyze(parts).findings}
+
+
+def test_two_captures_on_one_host_with_traffic_between_them_are_no_rotation(captured):
+    files = captured(_HEALTHY, "10.77.0.2", 0, 4), captured(_HEALTHY, "10.77.0.2", 16, 21)
+    assert "staggered_files" in {found.kind for found in analyze(files).findings}
+
+
+def test_a_file_from_the_next_day_is_no_rotation(captured, tmp_path):
+    first, second = captured(_UNPLUGGED, "10.77.0.2", 0, 12), captured(_UNPLUGGED, "10.77.0.2", 12, 40)
+    later = [b._replace(time_ns=b.time_ns and b.time_ns + 86_400 * SECOND_NS) for b in rewriting.read(Path(second))]
+    files = first, rewriting.write(later, tmp_path / "later.pcapng")
+    assert "staggered_files" in {found.kind for found in analyze(files).findings}
+
+
+def test_a_part_with_one_packet_continues_a_rotation():
+    periods = [(first * SECOND_NS, last * SECOND_NS) for first, last in ((0, 10), (13, 13), (20, 30))]
+    assert not any(timeline.edges for timeline in file_boundaries(periods, 30 * SECOND_NS, lambda *_: True))
+
+
+def test_polls_do_not_revisit_the_forgotten_parts_of_a_long_rotation():
+    observations = Observations()
+    for file in range(100):
+        observations.file_reaches(file, file * SECOND_NS)
+    observations.forget(98 * SECOND_NS)
+    assert [*observations.files] == [98, 99]
+
+
+@pytest.mark.parametrize("hosts", [("10.77.0.2", "10.77.0.3"), ("10.77.0.3", "10.77.0.2")])
+def test_files_from_the_leader_and_a_follower_are_no_rotation_however_soon_the_second_begins(captured, hosts):
+    files = captured(_HEALTHY, hosts[0], 0, 9), captured(_HEALTHY, hosts[1], 9 + 1e-6, 21)
+    assert "staggered_files" in {finding.kind for finding in analyze(files).findings}

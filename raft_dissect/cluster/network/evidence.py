@@ -5,11 +5,11 @@ Silence alone is never evidence of a failure. It counts only if the server was s
 
 from __future__ import annotations
 
-from functools import cached_property, reduce
+from functools import cached_property, partial, reduce
 from operator import or_
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.cluster.network.file_boundaries import NONE, file_boundaries
+from raft_dissect.cluster.network.file_boundaries import NONE, file_boundaries, may_be_rotation
 from raft_dissect.cluster.servers.directory import hosts_of
 from raft_dissect.cluster.thresholds import IN_FLIGHT_NS
 from raft_dissect.observed.activity import PAUSE_NS
@@ -90,19 +90,18 @@ class Evidence:
         """The time of the first TCP segment."""
         self.has_start = observations.forgotten_ns <= observations.first_ns
         """Whether the start of the capture is still remembered."""
-        files = observations.files.values()
-        boundaries = file_boundaries(files, end.time_ns, timing.pause_ns, self._active_links) if files else NONE
+        self._at_port: dict[tuple[ServerName, EvidenceKind, ServerName | None], LifeSigns] = {}
+        self._raft_from: dict[tuple[ServerName, ServerName | None], LifeSigns] = {}
+        files, drops = observations.files.values(), LifeSigns([observations.drops], end.time_ns)
+        is_rotation = partial(may_be_rotation, self._links, drops, self)
+        boundaries = file_boundaries(files, end.time_ns, is_rotation) if files else NONE
         self.file_starts = LifeSigns([boundaries.starts], end.time_ns)
         self.file_ends = LifeSigns([boundaries.ends], end.time_ns)
         """The times at which one of several files ended before the others, and took its connections with it."""
         self.has_boundaries = bool(boundaries.starts.edges or boundaries.ends.edges)
-        self.own_drops = LifeSigns([observations.drops], end.time_ns)
-        """The times at which the capture itself dropped packets."""
         self.has_drops = bool(observations.drops.edges or boundaries.breaks.edges)
-        self.drops = self.own_drops | LifeSigns([boundaries.breaks], end.time_ns) if files else self.own_drops
-        """The times at which the capture is incomplete: it dropped packets, or none of its files has any."""
-        self._at_port: dict[tuple[ServerName, EvidenceKind, ServerName | None], LifeSigns] = {}
-        self._raft_from: dict[tuple[ServerName, ServerName | None], LifeSigns] = {}
+        self.drops = drops | LifeSigns([boundaries.breaks], end.time_ns) if files else drops
+        """The times at which the capture itself dropped packets, or none of its files was being recorded."""
 
     def hosts(self, name: ServerName) -> Collection[str]:
         """Return the hosts of a server. A server that is known only as a destination is named after its host."""
@@ -408,10 +407,6 @@ class Evidence:
         }
         routes = (clients[host] for listener, clients in ours.items() for host in (ours.keys() & clients) - {listener})
         return self._signs(routes, "refused").last_until(self.end.time_ns) is not None
-
-    def _active_links(self, first_ns: int, last_ns: int) -> set[tuple[ServerName, ServerName]]:
-        links = (link for own in self._links.values() for link in own)
-        return {link[:2] for link in links if self._raft([link]).within(first_ns, last_ns)}
 
     def _raft(self, links: Iterable[RaftLink]) -> LifeSigns:
         """Return the times at which links were in use, which includes the pauses between heartbeats."""

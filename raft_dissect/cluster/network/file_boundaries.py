@@ -7,15 +7,19 @@ Invariant: a silence that begins with the end of a file is no evidence.
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.cluster.thresholds import JUST_NOW_NS
+from raft_dissect.cluster.thresholds import JUST_NOW_NS, RECURRING_NS, USER_TIMEOUT_NS
 from raft_dissect.observed.activity import Timeline
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator
+    from collections.abc import Callable, Collection
+
+    from raft_dissect.cluster.facts import ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.observed.life_signs import LifeSigns
 
 
 class FileBoundaries(NamedTuple):
@@ -31,20 +35,18 @@ NONE = FileBoundaries(Timeline(), Timeline(), Timeline())
 
 
 def file_boundaries(
-    periods: Collection[tuple[int, int]], end_ns: int, pause_ns: int, active: Callable[[int, int], object]
+    periods: Collection[tuple[int, int]], end_ns: int, is_rotation: Callable[[int, int], bool]
 ) -> FileBoundaries:
     """Return the boundaries of files, given the times of their first and last packets so far.
 
-    `active(first_ns, last_ns)` returns the Raft links that were in use in a period. A file that has been silent for a
-    while cannot be told from one that has ended.
+    `is_rotation(last_ns, first_ns)` is whether the next file to begin continues one that has ended. A file that has
+    been silent for a while cannot be told from one that has ended.
     """
     firsts, lasts = sorted(first for first, _ in periods), sorted(last for _, last in periods)
-    rotations = [
-        (last, first)
-        for last, first in _successions(lasts, firsts, pause_ns)
-        if active(last - pause_ns, last) == active(first, first + pause_ns) or end_ns - first < pause_ns
-    ]
-    continued = {time_ns for rotation in rotations for time_ns in rotation}
+    # A file with a single packet begins when it ends, so a start at the same time does not end the search.
+    nexts = ((last, firsts[bisect_left(firsts, last) : bisect_right(firsts, last) + 1]) for last in lasts)
+    successions = ((last, first) for last, following in nexts for first in following)
+    continued = {time_ns for succession in successions if is_rotation(*succession) for time_ns in succession}
     starts = [first for first in firsts if first - firsts[0] > JUST_NOW_NS and first not in continued]
     ends = [last for last in lasts if end_ns - last > JUST_NOW_NS and last not in continued]
     found = FileBoundaries(Timeline(), Timeline(), Timeline())
@@ -57,8 +59,35 @@ def file_boundaries(
     return found
 
 
-def _successions(lasts: list[int], firsts: list[int], pause_ns: int) -> Iterator[tuple[int, int]]:
-    """Yield the end of each file that another one follows at once, and the start of that one."""
-    for last in lasts:
-        number = bisect_left(firsts, last)
-        yield from ((last, first) for first in firsts[number : number + 1] if first - last <= pause_ns)
+def may_be_rotation(
+    servers: Collection[ServerName], drops: LifeSigns, evidence: Evidence, last_ns: int, first_ns: int
+) -> bool:
+    """Whether a file that begins at `first_ns` may continue one that ended at `last_ns`.
+
+    The gap between them proves nothing, because a rotation during an outage has one too. Bytes that are missing in it
+    (`drops`), or a change of the visible servers, do.
+    """
+    has_changed = (
+        _vanishes(name, evidence, last_ns, first_ns) or _appears(name, evidence, first_ns) for name in servers
+    )
+    return first_ns - last_ns < RECURRING_NS and not drops.within(last_ns, first_ns) and not any(has_changed)
+
+
+def _vanishes(name: ServerName, evidence: Evidence, last_ns: int, first_ns: int) -> bool:
+    """Whether a server's steady traffic ends with a file, and nobody tries it in the next, as in a real outage."""
+    timing, sent = evidence.timing, evidence.raft_from(name)
+    steady = sent.sustained_from(last_ns - timing.hung_ns, timing.pause_ns)
+    if steady is None or steady.time_ns > last_ns or not sent.within(last_ns - timing.pause_ns, last_ns):
+        return False
+    signs = sent | evidence.raft_to(name) | evidence.at_port(name, "refused")
+    return signs.within(first_ns, first_ns + timing.campaign_ns) is None
+
+
+def _appears(name: ServerName, evidence: Evidence, first_ns: int) -> bool:
+    """Whether a server sends steadily from the start of a file, on a connection that would have timed out if idle."""
+    timing, sent = evidence.timing, evidence.raft_from(name)
+    steady = sent.sustained_from(first_ns, timing.pause_ns)
+    was_seen = sent.within(first_ns - USER_TIMEOUT_NS, first_ns - 1)
+    if steady is None or steady.time_ns > first_ns + timing.pause_ns or was_seen:
+        return False
+    return evidence.at_port(name, "accepted").within(first_ns - timing.pause_ns, steady.time_ns) is None

@@ -40,7 +40,7 @@ def settled(facts: ClusterFacts, gaps: Sequence[Leaderless], evidence: Evidence 
     periods, leaderless, unknown = _Periods(facts, evidence), [], []
     for gap in gaps:
         seen = (gap.first, gap.last) if evidence is None else observable(gap.first, gap.last, evidence)
-        found = _why_incomplete(gap, evidence) if seen is None else periods.judge(gap, doubts.get(gap.first))
+        found = "dropped" if seen is None else periods.judge(gap, doubts.get(gap.first))
         if not isinstance(found, Leaderless):
             unknown.append(LeaderUnknown(gap.first, gap.last, found, _kept_responding(gap, facts, evidence)))
         elif seen is not None and seen != gap[:2]:
@@ -49,11 +49,6 @@ def settled(facts: ClusterFacts, gaps: Sequence[Leaderless], evidence: Evidence 
         else:
             leaderless.append(found)
     return facts._replace(leaderless=tuple(leaderless), leader_unknown=tuple(unknown))
-
-
-def _why_incomplete(gap: Leaderless, evidence: Evidence | None) -> LeaderUnknownCause:
-    """Tell a period with dropped packets from one that lies between two files."""
-    return "dropped" if evidence and evidence.own_drops.within(gap.first.time_ns, gap.last.time_ns) else "one_place"
 
 
 def _kept_responding(gap: Leaderless, facts: ClusterFacts, evidence: Evidence | None) -> bool:

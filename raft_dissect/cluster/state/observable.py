@@ -214,4 +214,4 @@ def _without_dropped(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
 def is_blind(evidence: Evidence) -> bool:
     """Whether the capture dropped packets in its last seconds, so that it cannot show the present state."""
     end_ns = evidence.end.time_ns
-    return evidence.has_drops and evidence.own_drops.within(end_ns - evidence.timing.hung_ns, end_ns) is not None
+    return evidence.has_drops and evidence.drops.within(end_ns - evidence.timing.hung_ns, end_ns) is not None

@@ -241,7 +241,7 @@ def _is_up(outage: Outage, evidence: Evidence) -> bool:
     packets = evidence.packets(outage.receiver)
     failed_ns = outage.last_failure_ns(evidence.end)
     # The capture may have dropped a response, so that the attempts before and after that belong to two outages.
-    gap = evidence.drops.last_until(failed_ns) if outage.of_kind("unanswered") else None
+    gap = evidence.drops.last_until(failed_ns - 1) if outage.of_kind("unanswered") else None
     if seen := packets.within(
         max(outage.first.time_ns + thresholds.IN_FLIGHT_NS, gap.time_ns if gap else 0), failed_ns
     ):

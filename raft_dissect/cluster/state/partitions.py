@@ -39,10 +39,11 @@ def cut_off(facts: ClusterFacts, observers: Observers, evidence: Evidence) -> It
             continue
         name = hub if is_alone else _without_leader(fault, hub, facts, evidence)
         if name is not None and not (is_ambiguous and name == hub):
-            ended = fault.ended or _follows_another(name, fault, facts, evidence)
+            unwatched = fault.ended if fault.may_continue and evidence.end_of_file(fault.last) else None
+            ended = None if unwatched else fault.ended or _follows_another(name, fault, facts, evidence)
             is_untested = fault.may_be_overflow and name == fault.receiver
             outcomes = attempts("host answered" if is_untested else "link unanswered", "observer answered")
-            yield Episode(name, outcomes, fault.place, fault.place, ended)
+            yield Episode(name, outcomes, fault.place, fault.place, ended, unwatched=unwatched)
 
 
 def _may_be_observer(name: ServerName, facts: ClusterFacts, evidence: Evidence) -> bool:

@@ -243,7 +243,7 @@ def _doubts(facts: ClusterFacts, evidence: Evidence) -> Iterator[WriteDoubt]:
         yield WriteDoubt("distant", min(distant.values()))
     yield from (WriteDoubt("contended", 0.0) for clients in activities if _is_contended(clients, end_ns))
     for since_ns in sorted(waiting.values()):
-        if evidence.own_drops.within(since_ns, end_ns):
+        if evidence.drops.within(since_ns, end_ns):
             yield WriteDoubt("dropped", (end_ns - since_ns) / 1e9)
 
 
