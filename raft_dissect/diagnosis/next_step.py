@@ -428,7 +428,8 @@ def capture_at(facts: ClusterFacts, health: Health) -> str:
         f"capture on the leader ({server(leader)})",
         _GIVE_MEMBERS if is_long else "capture for 2 minutes",
     )
-    return where if facts.vantage is not None else f"{where}; if you already did, {otherwise}"
+    is_elsewhere = facts.vantage is not None or facts.only_at_followers
+    return where if is_elsewhere else f"{where}; if you already did, {otherwise}"
 
 
 def _with_reason(finding: Finding) -> Step:

@@ -22,6 +22,7 @@ cdef class ObservedConnection:
 cdef class Connections:
     cdef public list open, ends, losses, aborts, fatal_alerts
     cdef public object first_opened_ns
+    cdef public set files
     cdef list _end_times
     cdef dict _finished
     cdef Py_ssize_t _limit

@@ -368,6 +368,7 @@ class Connections:
         "aborts",
         "ends",
         "fatal_alerts",
+        "files",
         "first_opened_ns",
         "losses",
         "open",
@@ -377,6 +378,8 @@ class Connections:
         self.open: list[ObservedConnection] = []
         self.first_opened_ns = NEVER_NS
         """The time of a route's first SYN; 0 if it had a connection before the capture began."""
+        self.files: set[int] | None = None
+        """If several files are merged: those with a packet of a route, even if it is a duplicate."""
         self._finished = _NO_TIMELINES
         self._limit = 4
         self._round_trips: Histogram | None = None
@@ -409,6 +412,12 @@ class Connections:
     def mark(self, evidence_kind: EvidenceKind, place: Place) -> None:
         """Record evidence that does not belong to an established connection."""
         self._timeline(evidence_kind).add(place, place, PAUSE_NS)
+
+    def captured_in(self, file: int) -> set[int]:
+        """Add a file to `files`, and return that set."""
+        self.files = self.files or set()
+        self.files.add(file)
+        return self.files
 
     def lost(self, loss: Loss) -> None:
         """Record a lost segment."""

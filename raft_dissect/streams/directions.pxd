@@ -60,6 +60,7 @@ cdef class Direction:
     cdef public object connection
     cdef public int fast_mode
     cdef public bint may_reorder
+    cdef public set files
     cdef public int usual_flags
     cdef public long long fin
     cdef public object fin_place

@@ -151,6 +151,7 @@ class Direction:
         "connection",
         "ended",
         "fast_mode",
+        "files",
         "fin",
         "fin_place",
         "first_position",
@@ -223,6 +224,8 @@ class Direction:
         """Which segments of this direction the fast path may process."""
         self.may_reorder = False
         """Whether the fast path may also take its out-of-order segments, and ACKs of bytes that are missing."""
+        self.files: set[int] | None = None
+        """The `files` of its route. The fast path leaves a packet from any other file to the slow path."""
         self.fin = UNKNOWN
         self.fin_place = place
         self.last_ns, self.last_frame, self.last_file = place

@@ -283,6 +283,7 @@ class FastPath:
                 or not window
                 or words >= _WORDS_WITH_SACK
                 or (words >= _STAMPED_WORDS and data[transport + _THIRD_OPTION] == _SACK)  # without timestamps
+                or (direction.files is not None and block.file not in direction.files)
             ):
                 slow(index)
                 continue

@@ -19,6 +19,7 @@ cdef class Observer:
     @cython.locals(observed=ObservedConnection)
     cdef payload(self, Direction direction, Segment segment, position, place)
 
+    cdef _note_scope(self, Direction direction, ObservedConnection observed, Segment segment, place)
     cdef _while_idle(self, Direction direction, ObservedConnection observed, Segment segment, place)
     cdef bare_reset(self, Direction direction, place)
     cdef over(self, Direction direction)

@@ -53,11 +53,7 @@ class Observer:
         flags = segment.flags
         observed = direction.stream.observed or self._open(direction, segment, place)
         by_client = direction.activity is observed.sent
-        if not self.observations.sees_both_ends:
-            self.observations.sees_both_ends = direction.stream.synthesized or direction.activity is not observed.first
-        if not self.observations.sees_tcp:
-            self.observations.first_ns = self.observations.first_ns or place.time_ns
-            self.observations.sees_tcp = not segment.has_synthesized_header or bool(flags & ACK and segment.length)
+        self._note_scope(direction, observed, segment, place)
         observed.is_synthesized = direction.stream.synthesized
         if (flags & ACK and not flags & SYN and not observed.is_synthesized) or not segment.has_synthesized_header:
             direction.host.activity.note(place.time_ns, place.frame, place.file)
@@ -77,6 +73,17 @@ class Observer:
             self._route(observed).mark("selective", place)
         elif not direction.activity.last_ns and _is_ahead(direction, observed, segment):
             self._route(observed).mark("lost_request" if by_client else "lost_response", place)
+
+    def _note_scope(self, direction: Direction, observed: ObservedConnection, segment: Segment, place: Place) -> None:
+        """Record what the capture, and each of its files, can show."""
+        observations, flags = self.observations, segment.flags
+        if not observations.sees_both_ends:
+            observations.sees_both_ends = direction.stream.synthesized or direction.activity is not observed.first
+        if not observations.sees_tcp:
+            observations.first_ns = observations.first_ns or place.time_ns
+            observations.sees_tcp = not segment.has_synthesized_header or bool(flags & ACK and segment.length)
+        if observations.files:
+            direction.files = self._route(observed).captured_in(place.file)
 
     def _while_idle(self, direction: Direction, observed: ObservedConnection, segment: Segment, place: Place) -> None:
         """Look for losses on a connection that has just become idle. The fast path takes only its new data."""

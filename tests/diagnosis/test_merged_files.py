@@ -36,6 +36,13 @@ def captured(tmp_path):
     return write
 
 
+@pytest.fixture
+def three_voters(tmp_path):
+    members = tmp_path / "cluster.yaml"
+    members.write_text("".join(f"- ID: {n}\n  Address: 10.77.0.{n}:9000\n  Role: 0\n" for n in (1, 2, 3)))
+    return "--members", str(members)
+
+
 def alarms(files):
     return {(found.kind, found.servers[0]): found for found in analyze(files).findings if found.severity != "note"}
 
@@ -71,9 +78,10 @@ def test_the_file_of_a_restarting_standby_does_not_show_that_the_leader_stopped(
     assert "no_leader" not in {kind for kind, _ in alarms(stored("restart-loop"))}
 
 
-def test_a_follower_whose_file_has_ended_is_not_healthy_until_its_next_response_is_due():
+def test_a_follower_whose_file_has_ended_is_not_healthy_until_its_next_response_is_due(three_voters):
     """Heartbeats are 3 s apart. 10.77.0.1 hangs 1 s after its file has ended, and 5.5 s before the other one ends."""
-    assert run("health", *stored("slow-timers")).out.startswith("unknown: server 10.77.0.3 is leader, but one of the")
+    line = run("health", *three_voters, *stored("slow-timers")).out
+    assert line.startswith("unknown: server 10.77.0.3 is leader, but one of the")
 
 
 def test_a_member_without_routes_implicates_no_peer_after_its_file_has_ended():
@@ -84,6 +92,48 @@ def test_a_member_without_routes_implicates_no_peer_after_its_file_has_ended():
 def test_servers_that_cannot_see_the_new_leader_do_not_prove_that_there_is_none():
     """Of six members, leader 6 hangs and stand-by 4 is killed. Voters 1, 2 and 5 remain, and 1 stops capturing."""
     assert run("health", "--json", *stored("two-faults")).records[0]["state"] == "unknown"
+
+
+def test_the_files_of_two_followers_do_not_show_that_a_cluster_is_healthy():
+    """10.77.0.1 leads five members, one of which is hung. The files are from two of the others."""
+    line = run("health", *stored("two-followers")).out
+    assert line.startswith("unknown: server 10.77.0.1 is leader, but the capture shows only 2 followers")
+    assert "; capture on the leader (server 10.77.0.1) (" in line
+
+
+def test_the_files_of_two_followers_show_no_fault_tolerance_and_no_capture_point():
+    assert run("health", "--json", *stored("two-followers")).records[0]["may_fail"] is None
+    assert [facts.vantage for facts in analyze(stored("two-followers")).all_clusters] == [None]
+
+
+def test_a_member_list_shows_that_the_files_of_two_followers_cover_all_voters(captured, three_voters):
+    encrypted = TEST_DATA / "situations/tls-unplugged.pcap"
+    files = captured(encrypted, "10.77.0.2", 0, 2.5), captured(encrypted, "10.77.0.3", 0, 2.5)
+    assert "only 2 followers" in run("health", *files).out
+    assert "3/3 voters up; can tolerate 1 failure" in run("health", *three_voters, *files).out
+
+
+@pytest.mark.parametrize("follower_first", [False, True])
+def test_the_leaders_file_counts_although_the_followers_files_duplicate_all_its_packets(captured, follower_first):
+    leader = captured(_HEALTHY, "10.77.0.2", 5, 20)
+    followers = captured(_HEALTHY, "10.77.0.1", 0, 20), captured(_HEALTHY, "10.77.0.3", 0, 20)
+    (facts,) = analyze([*followers, leader] if follower_first else [leader, *followers]).all_clusters
+    assert facts.server(facts.vantage).host == "10.77.0.2"
+
+
+def test_a_traced_leader_counts_although_its_followers_recordings_are_read_instead(tmp_path):
+    """Of a connection that was traced at both ends, only the file that has it first is used."""
+    (leader,) = TEST_DATA.glob("drills/37416-*/at2.process.whole.pcapng.xz")
+    packets = [block for block in rewriting.read(leader) if block.time_ns is None or block.link]
+    hosts = [f"10.77.0.{number}" for number in (1, 3, 4, 5)]
+    followers = [rewriting.write(rewriting.at_host(packets, host), tmp_path / f"{host}.pcapng") for host in hosts]
+    assert not any(facts.only_at_followers for facts in analyze([*followers, leader]).all_clusters)
+
+
+def test_the_files_of_both_members_show_a_whole_cluster_of_two(tmp_path):
+    pair = rewriting.at_host(rewriting.read(_HEALTHY), "10.77.0.3")
+    files = [str(rewriting.write(pair, tmp_path / f"{name}.pcapng")) for name in ("leader", "follower")]
+    assert run("health", "--servers", "2", *files).out.startswith("healthy: ")
 
 
 def test_a_fault_counts_for_some_seconds_after_its_file(captured):

@@ -127,6 +127,8 @@ class ClusterFacts(NamedTuple):
     """Repeated, failed attempts to connect to a server, from hosts that are not known to be members."""
     strangers: tuple[ServerName, ...] = ()
     """The hosts that are known not to be members, although a member's host connects to the cluster's port there."""
+    only_at_followers: bool = False
+    """Whether the files of several followers were merged without their leader's, which alone shows all followers."""
 
     @property
     def former_names(self) -> set[ServerName]:

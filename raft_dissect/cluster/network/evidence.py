@@ -120,6 +120,17 @@ class Evidence:
         _, last_ns = self._observations.files.get(place.file, (0, 0)) if place.frame else (0, 0)
         return self.file_ends.first_from(max(place.time_ns, last_ns))
 
+    def is_seen_only_by_peers(self, name: ServerName) -> bool:
+        """Whether several peers of a server are captured, but no two in one file, as they would be in its own.
+
+        A traced server has a file, although deduplication may have left out all its connections.
+        """
+        if not self._observations.files or self.is_traced(name):
+            return False
+        routes = (({client, to} - {name}, route) for client, to, route in self.visits if name in (client, to))
+        shown = {(file, peer) for peers, route in routes for peer in peers for file in route.files or ()}
+        return len({file for file, _ in shown}) == len(shown) and len({peer for _, peer in shown}) > 1
+
     def packets(self, name: ServerName) -> LifeSigns:
         """Return the times at which a server's host sent any TCP packet."""
         return self._of_hosts(self.hosts(name))

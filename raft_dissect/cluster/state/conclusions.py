@@ -52,7 +52,9 @@ def concluded(
         facts = facts._replace(hosts=host_views(facts, evidence, inspected), confirmed=True)
         facts = without_refuted_restarts(facts)
     evidence.vantage = capture_point(facts, evidence)
-    facts = facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp)
+    leadership = facts.current_leader
+    only_at_followers = leadership is not None and evidence.is_seen_only_by_peers(leadership.leader)
+    facts = facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp, only_at_followers=only_at_followers)
     facts = facts._replace(confirmed=facts.confirmed or bool(facts.rosters), newcomers=(*newcomers(facts, evidence),))
     if is_one_way(facts, evidence):
         return _without_silence(facts, gaps)
@@ -65,7 +67,6 @@ def concluded(
     current = current._replace(silences=silences, link_faults=link_faults(current, failed, evidence))
     missing = absences(current, failed, evidence, recent_ns)
     facts = facts._replace(silences=silences, link_faults=current.link_faults, absences=missing)
-    leadership = facts.current_leader
     facts = settled(facts._replace(backlogs=backlogs(facts, evidence)), gaps, evidence)
     if facts.current_leader != leadership:  # the host has shown an only voter to lead
         facts = with_client_writes(facts, evidence)

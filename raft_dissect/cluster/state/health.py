@@ -52,13 +52,13 @@ def health(facts: ClusterFacts, least: int = USUAL_VOTERS) -> Health:
     """
     end = facts.end or Place(0, 0)
     members = quorum(facts, Place(end.time_ns + 1, 0))
-    members = members._replace(declared_complete=len(members.voters) >= least)
+    members = members._replace(declared_complete=len(members.voters) >= least and not facts.only_at_followers)
     missing = {absence.server for absence in members.missing if absence.kind != "cut_off"}
     leading = (found for found in facts.leaders if _leads(found, end) and found.leader not in missing)
     leader = max(leading, key=lambda found: (found.term, found.first), default=None)
     has_exited = any(absence.evidence == "exited" and absence.server == facts.vantage for absence in members.missing)
     if leader is not None and not has_exited:
-        return _led(facts, leader, members, least)
+        return _led(facts, leader, members)
     nobody = any(gap.ended_by == "capture_end" for gap in facts.leaderless)
     # If the user states that there are no other servers, that overrides the limits of the capture.
     is_complete = (
@@ -101,7 +101,7 @@ def _leads(leadership: Leadership, end: Place) -> bool:
     return leadership.ended_by == "capture_end" or is_pausing
 
 
-def _led(facts: ClusterFacts, leader: Leadership, members: Quorum, least: int) -> Health:
+def _led(facts: ClusterFacts, leader: Leadership, members: Quorum) -> Health:
     """Return the health of a cluster that has a leader."""
     missing = tuple(absence for absence in members.missing if absence.server != leader.leader)
     absent = {leader.leader, *(absence.server for absence in missing)}
@@ -115,7 +115,7 @@ def _led(facts: ClusterFacts, leader: Leadership, members: Quorum, least: int) -
     )
     if members.all_vote and members.lacking:
         return Health("unknown", leader, members)  # it is about to step down, or the capture lacks the responses
-    is_partial = members.unseen or not (members.is_known or len(members.voters) >= least)
+    is_partial = members.unseen or not (members.is_known or members.declared_complete)
     return Health("degraded" if missing or members.behind else "unknown" if is_partial else "healthy", leader, members)
 
 

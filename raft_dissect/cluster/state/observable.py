@@ -33,10 +33,12 @@ def capture_point(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
     if len(facts.hosts) == 1 and facts.hosts[0].server is not None:
         return facts.hosts[0].server
     name = _serving_alone(evidence) or evidence.vantage
+    if name is None or evidence.is_seen_only_by_peers(name):
+        return None
     if any(lost.sender == name and may_be_flooded(lost, facts, evidence) for lost in facts.unreached):
         return None
     failures = [failure for failure in facts.unreached if failure.receiver == name]
-    if name is None or not failures or evidence.lifecycle or any(name in found.servers for found in facts.rebindings):
+    if not failures or evidence.lifecycle or any(name in found.servers for found in facts.rebindings):
         return name
     peers = {link.receiver for link in evidence.links(name) if link.sender == name}
     peers = peers or {client for client, to, route in evidence.contacts if to == name and route.timelines("served")}

@@ -40,6 +40,8 @@ class Quorum(NamedTuple):
     """Running voters whose log lags behind the leader's."""
     sees_leader: bool = True
     """False if no leader is visible. The capture then cannot show follower lag, or that the voters can cooperate."""
+    only_at_followers: bool = False
+    """See `ClusterFacts.only_at_followers`."""
 
     @property
     def needed(self) -> int:
@@ -74,7 +76,7 @@ class Quorum(NamedTuple):
     @property
     def shows_all(self) -> bool:
         """Whether the capture reveals all voters. A capture at a follower shows only two servers in any cluster."""
-        return self.is_known or self.declared_complete or len(self.voters) > _PAIR
+        return self.is_known or self.declared_complete or (len(self.voters) > _PAIR and not self.only_at_followers)
 
     @property
     def may_fail(self) -> int | None:
@@ -159,7 +161,8 @@ def quorum(facts: ClusterFacts, first: Place, last: Place | None = None) -> Quor
     missing = {found.server: found for found in shown if found.server in voters and found.evidence != "isolated"}
     asked = {name for election in facts.elections for name in (election.candidate, *election.requests)}
     all_vote = roles is not None or len(voters) <= USUAL_VOTERS or asked.issuperset(voters)
-    return Quorum(voters, roles is not None, all_vote, tuple(missing.values()), others)
+    absences, is_known = tuple(missing.values()), roles is not None
+    return Quorum(voters, is_known, all_vote, absences, others, only_at_followers=facts.only_at_followers)
 
 
 def _roles(facts: ClusterFacts, place: Place) -> tuple[tuple[ServerName, ...], tuple[ServerName, ...]] | None:
