@@ -88,3 +88,9 @@ def test_keep_alives_that_get_through_after_a_partition_do_not_suggest_a_hang():
     capture = TEST_DATA / "drills/20415-go-clear-3-partition-leader-ends-ipv4-20ms-late15/at2.probe.late.pcapng.xz"
     kinds = {found["kind"] for found in json.loads(run("report", "--json", str(capture)).out)["findings"]}
     assert kinds & {"server_unresponsive", "firewall"} == {"firewall"}
+
+
+def test_a_hang_stays_reported_after_the_server_has_sent_a_single_packet():
+    """At stand-by 6. Voter 2 is stopped for all but 0.1 s of every 2 s, and answers one old handshake after 8.7 s."""
+    line = run("health", str(TEST_DATA / "services/starved-voter.at-standby.pcapng.xz")).out
+    assert "server 10.77.0.2 was hung for" in line

@@ -254,10 +254,14 @@ class _Server:
         return thresholds.UNANSWERED_NS if is_early and is_led else timers.campaign_ns
 
     def _wakes_at(self, first: Place) -> bool:
-        """Whether the server's first payload is late, and shows work. A lone packet may be a retransmission."""
+        """Whether the server's first payload ends a stalled handshake, or is late and shows work.
+
+        A lone packet shows no work, because it may be a retransmission.
+        """
         late_ns = first.time_ns - self._evidence.first_ns
-        had_stalled = late_ns >= thresholds.HANDSHAKE_NS and self._unanswered_handshake(SilentPeriod(None, first))
-        if late_ns < self._least_ns(first) and not had_stalled:  # slow Raft timers delay no handshake
+        if late_ns >= thresholds.HANDSHAKE_NS and self._unanswered_handshake(SilentPeriod(None, first)):
+            return True  # slow Raft timers delay no handshake
+        if late_ns < self._least_ns(first):
             return False
         soon = first.time_ns + 1, first.time_ns + thresholds.TOGETHER_NS
         return bool(self._raft.last_until(first.time_ns) or self._delivery.working.within(*soon))
