@@ -26,7 +26,7 @@ def needs_long_watch(report: Report, conditions: tuple[Condition, ...]) -> bool:
 
 def needs_more_time(report: Report, conditions: tuple[Condition, ...], *, is_hurried: bool) -> bool:
     """Whether a conclusive state should not end the watch yet. A hurried check only follows up signs of a fault."""
-    precautions = () if is_hurried else (awaits_write, may_recur, needs_long_watch)
+    precautions = () if is_hurried else (awaits_write, awaits_cause, may_recur, needs_long_watch)
     return any(applies(report, conditions) for applies in (began_late, may_have_second_fault, *precautions))
 
 
@@ -123,6 +123,14 @@ def may_have_second_fault(report: Report, conditions: tuple[Condition, ...]) -> 
     """Whether a check should continue after a fault, because that fault does not explain why writes wait or fail."""
     return any(
         found.state == "degraded" and may_hide_fault(facts, found.findings)
+        for found, facts in zip(conditions, report.all_clusters, strict=False)
+    )
+
+
+def awaits_cause(report: Report, conditions: tuple[Condition, ...]) -> bool:
+    """Whether a cluster has lost its leader, and no other fault is known. A successor or the cause may soon show."""
+    return any(
+        found.state == "no_leader" and not facts.absences and all(fault.kind == "no_leader" for fault in found.findings)
         for found, facts in zip(conditions, report.all_clusters, strict=False)
     )
 

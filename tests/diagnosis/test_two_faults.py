@@ -4,7 +4,7 @@ import pytest
 
 from raft_dissect.api import analyze
 from raft_dissect.cluster.facts import WriteDoubt
-from raft_dissect.commands.expectations import awaits_catch_up, may_have_second_fault
+from raft_dissect.commands.expectations import awaits_catch_up, may_have_second_fault, needs_more_time
 from raft_dissect.results.condition import condition, conditions
 from tests.support.build import rewriting
 from tests.support.drive.command import run
@@ -91,6 +91,20 @@ def test_no_client_is_blamed_for_the_lock_of_a_write_that_no_quorum_can_store():
 def test_a_check_continues_until_it_knows_why_writes_fail(name, continues):
     report = analyze(path(name))
     assert may_have_second_fault(report, conditions(report)) == continues
+
+
+@pytest.mark.parametrize(
+    ("name", "continues"),
+    [
+        # At member 1, which has just stepped down. Member 3 is out of file descriptors, and member 2 keeps pausing.
+        ("leaderless-without-cause", True),
+        ("one-of-six-started", False),
+    ],
+)
+def test_a_check_continues_until_it_knows_why_there_is_no_leader(name, continues):
+    report = analyze(path(name))
+    assert [found.state for found in conditions(report)] == ["no_leader"]
+    assert needs_more_time(report, conditions(report), is_hurried=False) == continues
 
 
 def test_a_leader_that_hung_before_a_firewall_rejected_its_packets_is_not_called_cut_off():
