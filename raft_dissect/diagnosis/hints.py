@@ -81,8 +81,9 @@ def stuck_connections(view: HostView, named: Collection[ServerName]) -> Iterator
     peers = [peer for peer in view.unacknowledging if peer not in named]
     if view.server is not None and view.server not in named and peers:
         is_own = 1 < len(peers) == len(view.facts.members) - 1  # one fault here is likelier than one at every peer
+        subject, verb = ("a connection", "keeps") if len(peers) == 1 else ("connections", "keep")
         yield Step(
-            f"a connection from {server(view.server)} to {servers(peers)} keeps retransmitting",
+            f"{subject} from {server(view.server)} to {servers(peers)} {verb} retransmitting",
             "check this host's link, address and firewall first, then the path's MTU"
             if is_own
             else "check these hosts, their firewalls and the path's MTU",

@@ -248,4 +248,4 @@ def test_a_large_segment_is_no_mtu_fault_while_small_ones_are_lost_in_the_other_
 
 def test_stuck_connections_are_still_named_after_they_have_timed_out():
     """Both peers of 10.77.0.3 drop what it sends to their port. Its connections give up 2 s before the check ends."""
-    assert "10.77.0.3 to servers 10.77.0.1 and 10.77.0.2 keeps retransmitting" in line("stuck-until-timeout")
+    assert "10.77.0.3 to servers 10.77.0.1 and 10.77.0.2 keep retransmitting" in line("stuck-until-timeout")
