@@ -204,6 +204,9 @@ def first_doubt(facts: ClusterFacts, members: Quorum, leader: ServerName, follow
 
 def _recent_outage(facts: ClusterFacts, watched: Sequence[ServerName]) -> Step | None:
     if names := [name for name in watched if is_unstable(facts, name)]:
+        kept_running = {view.server for view in facts.hosts if view.facts.process and view.young_seconds is None}
+        if kept_running.issuperset(names) and (broken := broken_connection(facts, names)):
+            return broken
         fault, checked = "restarted or disconnected", "log"
     elif names := [name for name in watched if has_just_refused(facts, name)]:
         fault, checked = "refused connections", "log and the firewall"

@@ -106,6 +106,8 @@ from tests.support.paths import TEST_DATA
         ("peer-without-ndp", "server node3 cannot be reached", "server node2 first"),
         # At member 3, which restarts together with the leader, before it has acknowledged that leader's last entry.
         ("restart-with-leader", "restarted or disconnected", "disk"),
+        # At member 1, whose process keeps running while `ss -K` aborts its connections every 3 s.
+        ("own-connections-reset", "between the leader and server 10.77.0.1 broke", "restarted"),
         # At the former leader. Both other members drop packets of 1,300 bytes or more.
         ("mtu-without-leader", "the path's MTU", "healthy"),
         # At the leader of an idle LXD. Member 2 drops such packets, and TCP's backoff outlasts the check.
