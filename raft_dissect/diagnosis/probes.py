@@ -251,8 +251,11 @@ def _for_isolation(failed: Sequence[ServerName], *, is_silent: bool) -> str:
 
 def _sees_moved_peer(facts: ClusterFacts, own: ServerName) -> bool:
     """Whether a peer sends from a new address. No probe tests it there, but it shows that this host's link works."""
-    moves = (move for move in facts.rebindings if move.is_proven and not move.is_over and own not in move.servers)
-    return any(move.successor is not None and facts.last_seen(move.successor) for move in moves)
+    return any(
+        facts.last_seen(move.successor) if move.is_proven else is_sending(facts, move.successor)
+        for move in facts.rebindings
+        if move.successor is not None and not move.is_over and own not in move.servers
+    )
 
 
 def _respondents(facts: ClusterFacts, view: HostView) -> set[ServerName]:

@@ -145,6 +145,9 @@ _ALWAYS = {
 _EXCEPTIONS = {
     "drops": {
         "without its messages, a peer that has moved is only unreachable": ("services/moved-and-partitioned.pcapng",),
+        "the whole capture names an unproven move only in the finding of its probe": (
+            "services/moved-flapping-and-gone.probed.pcapng",
+        ),
     },
     "IPv6": {
         "the sockets of a removed IPv6 address send keep-alives, like those of a hung process": (
