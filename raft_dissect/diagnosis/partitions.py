@@ -35,7 +35,8 @@ def for_single_path(facts: ClusterFacts, peer: ServerName) -> str | None:
     """Return the action for a voter that a candidate cannot reach, if that voter is probably the working leader.
 
     Another voter's responses clear the candidate's link and listener. If that voter had lost the leader too, it would
-    grant its vote by the second round, or request votes itself.
+    grant its vote by the second round, or request votes itself. It does neither if the candidate was removed or demoted
+    without learning of it, so only that voter can confirm the guess.
     """
     own, rounds, members = facts.vantage, facts.elections[-2:], health(facts).members
     if own is None or facts.current_leader or len(rounds) < 2 or peer not in members.voters or not facts.end:
@@ -44,10 +45,12 @@ def for_single_path(facts: ClusterFacts, peer: ServerName) -> str | None:
     if not is_current or any(found.candidate != own or found.granted for found in rounds):
         return None
     first, second = ({refusal.voter for refusal in found.refused} for found in rounds)
-    if not (led := sorted(first & second - {peer}, key=str)):
+    failing = {lost.sender for lost in facts.unreached if lost.receiver == peer and not lost.ended}
+    if not (led := sorted(first & second - {peer} - failing, key=str)):
         return None
     path = f"the routes, the firewalls and the MTU between {server(own)} and {server(peer)}"
-    return f"check {path}, because {servers(led)} can be reached, and {'seem' if led[1:] else 'seems'} to have a leader"
+    reason = f"{servers(led)} can be reached, and {'seem' if led[1:] else 'seems'} to have a leader"
+    return f"check {path}, because {reason}; run `health` on {servers(led, 'or')} to confirm"
 
 
 def shared_path(facts: ClusterFacts, faulty: Collection[ServerName]) -> Iterator[Step]:

@@ -110,6 +110,8 @@ from tests.support.paths import TEST_DATA
         ("own-connections-reset", "between the leader and server 10.77.0.1 broke", "restarted"),
         # At member 4. Member 1 is off, 2 has a flapping link, and 3 requests votes from a new address.
         ("moved-flapping-and-gone.probed", "but sends from 10.77.0.103", "its own link"),
+        # At node2, which was removed. node3, the only voter, is off, and node1 fails to reach it too.
+        ("removed-and-voter-gone.probed", "node3 cannot be reached", "seems to have a leader"),
         # At the former leader. Both other members drop packets of 1,300 bytes or more.
         ("mtu-without-leader", "the path's MTU", "healthy"),
         # At the leader of an idle LXD. Member 2 drops such packets, and TCP's backoff outlasts the check.

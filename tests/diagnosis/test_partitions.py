@@ -56,6 +56,7 @@ def test_a_failed_probe_of_a_leader_that_another_voter_follows_implicates_the_pa
     """The switch drops the packets between leader 10.77.0.1 and 10.77.0.3. Both reach 10.77.0.2."""
     line = output("health", "one-path-blocked.probed")
     assert "between server 10.77.0.3 and server 10.77.0.1, because server 10.77.0.2 can be reached" in line
+    assert "run `health` on server 10.77.0.2 to confirm" in line
     assert "its host" not in line
 
 
