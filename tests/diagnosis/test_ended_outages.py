@@ -254,3 +254,9 @@ def test_a_healthy_cluster_mentions_an_outage_for_two_minutes(seconds_since, is_
     (found,) = conditions(analyze(beat(script, 23_000, 23_000 + 1000 * seconds_since, 2, 3).packets()))
     assert found.state == "healthy"
     assert any(remark.startswith("server 2 was unresponsive for 20") for remark in found.remarks) == is_mentioned
+
+
+def test_short_outages_stay_reported_although_only_flooded_packets_show_them():
+    """At a stand-by of seven LXD members. fd77::1 loses its link for 4 s in every 6 s; nothing shows its replies."""
+    report = analyze(TEST_DATA / "services/flapping-voter.at-standby.pcapng.xz")
+    assert [(found.server, found.kind) for found in report.all_clusters[0].absences] == [("fd77::1", "gone")] * 2

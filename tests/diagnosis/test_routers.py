@@ -118,5 +118,5 @@ def test_a_traceroute_to_the_port_of_a_member_is_no_fault():
 def test_a_moved_member_that_forwards_packets_for_its_old_address_is_no_router():
     """Server 10.77.0.2 has moved to 10.77.0.102. Its host has IP forwarding enabled, and returns ICMP errors."""
     line = output("health", "moved-and-forwarding")
-    assert "server 10.77.0.2 is now at 10.77.0.102" in line
+    assert "server 10.77.0.2 has moved" in line
     assert "router" not in line

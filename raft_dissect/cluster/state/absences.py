@@ -235,8 +235,11 @@ def _unreached(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Itera
     if outage.is_up or gap is None or _is_stray_attempt(gap, outage, evidence):
         return
     is_pause = _is_pause(gap, outage, evidence)
-    # Until the link has recovered, the next failure may show a firewall instead.
-    least_ns = thresholds.BLOCKED_NS if outage.ended else thresholds.RETRY_NS
+    # A switch floods the packets for a host that has lost its link, but not for one behind a firewall.
+    is_flooded = is_between_others(outage, facts.vantage)
+    # Until the link has recovered, the next failure may show a firewall instead. Other hosts' links recover unseen.
+    is_settled = outage.ended or (is_flooded and _has_other_witness(outage, facts))
+    least_ns = thresholds.BLOCKED_NS if is_settled else thresholds.RETRY_NS
     if is_pause and (gap.until or evidence.end).time_ns - first.time_ns < least_ns:
         return  # slow Raft timers explain a longer silence, but not why TCP failed for so long
     since = gap.since or first
@@ -244,8 +247,7 @@ def _unreached(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Itera
     ended = gap.until or next((failure.back for failure in outage.failures if failure.back and not failure.ended), None)
     if ended and _awaits_attempt(outage, ended, evidence):
         ended = None
-    # A switch floods the packets for a host that has lost its link, but not for one behind a firewall.
-    is_unsure = is_pause and not is_between_others(outage, facts.vantage)
+    is_unsure = is_pause and not is_flooded
     # An ICMP error from the address itself comes from a host that forwards the port, or from a NAT in front of it.
     is_unsure = is_unsure or any(failure.by in evidence.hosts(name) for failure in outage.failures)
     is_unsure = is_unsure or _may_be_filtered(gap, outage, evidence) or _is_between_rounds(name, gap, facts)
@@ -254,6 +256,12 @@ def _unreached(outage: Outage, facts: ClusterFacts, evidence: Evidence) -> Itera
     else:
         episode = Episode(name, attempts("host unanswered"), first, begun, ended, "unacknowledged", outage.ended)
     yield episode if ended else episode._replace(unwatched=last_overheard(outage, facts, evidence))
+
+
+def _has_other_witness(outage: Outage, facts: ClusterFacts) -> bool:
+    """Whether a second server failed to reach the receiver during an outage."""
+    others = (lost for lost in facts.unreached if lost.receiver == outage.receiver and lost.sender != outage.sender)
+    return any(lost.place <= outage.last and outage.first <= lost.last for lost in others)
 
 
 def _awaits_attempt(outage: Outage, heard: Place, evidence: Evidence) -> bool:
