@@ -94,3 +94,8 @@ def test_a_hang_stays_reported_after_the_server_has_sent_a_single_packet():
     """At stand-by 6. Voter 2 is stopped for all but 0.1 s of every 2 s, and answers one old handshake after 8.7 s."""
     line = run("health", str(TEST_DATA / "services/starved-voter.at-standby.pcapng.xz")).out
     assert "server 10.77.0.2 was hung for" in line
+
+
+def test_a_spare_names_a_hung_peer_after_a_few_handshakes():
+    """Captured with tcpdump at LXD's spare 10.77.0.5. The leader, 10.77.0.3, hangs after 13 s."""
+    assert "server 10.77.0.3 is hung" in run("health", str(TEST_DATA / "reported/hung-leader-at-spare.pcap.xz")).out

@@ -108,7 +108,7 @@ class EncryptedAnalysis:
             servers=tuple(self._server(host, leaderships, evidence) for host in sorted(self.hosts)),
             leaders=leaderships,
             leaderless=tuple(certain),
-            leader_unknown=tuple(_unknown(gap) for gap in gaps if gap not in certain),
+            leader_unknown=tuple(self._unknown(gap) for gap in gaps if gap not in certain),
             silences=tuple(sorted(self._silences(evidence), key=lambda silence: silence.place)),
             unreached=unreached,
             unresolved=self._clusters.reach.unresolved(tried),
@@ -235,6 +235,11 @@ class EncryptedAnalysis:
         is_complete = evidence.drops.within(gap.first.time_ns, gap.last.time_ns) is None
         return followers > 1 and is_complete and evidence.packets_of_others(()).within(*inside) is not None
 
+    def _unknown(self, gap: Leaderless) -> LeaderUnknown:
+        """A longer capture does not help an inspected host without Raft traffic, but another member may."""
+        is_midway = gap.begins and (self.is_confirmed or self.inspected is None)
+        return LeaderUnknown(gap.first, gap.last, "begun_midway" if is_midway else "one_place")
+
     def _silences(self, evidence: Evidence) -> Iterator[Silence]:
         """Yield the periods in which a leader kept sending requests to a follower that sent no response."""
         unattributed = {host for link in self._links for host in link.candidates}
@@ -289,7 +294,3 @@ def _gaps(leaderships: Sequence[Leadership], start: Place, end: Place) -> Iterat
             last_seen, before = leadership.last, leadership.leader
     if not any(leadership.ended_by == "capture_end" for leadership in leaderships):
         yield Leaderless(last_seen, end, "unknown", "capture_end", begins=before is None)
-
-
-def _unknown(gap: Leaderless) -> LeaderUnknown:
-    return LeaderUnknown(gap.first, gap.last, "begun_midway" if gap.begins else "one_place")

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.inspected import ListedAnalysis, assign
 from raft_dissect.cluster.network.reach import Reachability
 from raft_dissect.cluster.servers.directory import hosts_of
-from raft_dissect.cluster.thresholds import LOSSY_STALL_NS, MIN_REFUSALS
+from raft_dissect.cluster.thresholds import JUST_NOW_NS, LOSSY_STALL_NS, MIN_REFUSALS
+from raft_dissect.observed.life_signs import LifeSigns
 from raft_dissect.util.addresses import split
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint, HostNotice, ProcessEvent, TransportEvent
@@ -97,7 +98,7 @@ class EncryptedClusters:
         is_confirmed = bool(found)
         found = (
             found
-            or self._suspected(observations, traffic)
+            or self._suspected(observations, traffic, end_ns)
             or self._listed(observations)
             or _without_leader(observations)
             or self._searching(observations)
@@ -122,14 +123,14 @@ class EncryptedClusters:
         return self._known
 
     def _suspected(
-        self, observations: Observations, traffic: EncryptedTraffic | None
+        self, observations: Observations, traffic: EncryptedTraffic | None, end_ns: int
     ) -> list[tuple[set[str], set[int]]]:
         """Return groups of hosts that repeatedly fail to connect to each other on one port.
 
         Cluster members behave this way when their peers are down.
         """
         attempts: dict[int, dict[tuple[str, str], int]] = {}
-        for client, address, times in self._failures(observations, traffic):
+        for client, address, times in (*self._failures(observations, traffic), *_stalls(observations, end_ns)):
             host, number = split(address)
             pairs = attempts.setdefault(int(number), {})
             pairs[client, host] = pairs.get((client, host), 0) + times
@@ -200,8 +201,6 @@ class EncryptedClusters:
         blocked = (lost for lost in self.reach.by_address() if _is_blocked(lost))
         routes = ((str(lost.sender), lost.address) for lost in blocked)
         found += [(*route, _MANY_ATTEMPTS) for route in routes if _is_mutual(*route, observations)]
-        for client, address, route in observations.all_routes() if observations.sees_tls_hellos else ():
-            found += [(client, address, len(timeline.intervals())) for timeline in route.timelines("stalled")]
         found += _mutual_aborts(observations)
         for link in () if traffic is None else traffic.links.values():
             # A sole leader whose only replica hangs sends heartbeats that only TCP acknowledges.
@@ -252,6 +251,14 @@ def _exited(observations: Observations) -> list[tuple[set[str], set[int]]]:
     if len(hosts) != 1:
         return []
     return [(hosts, {int(split(address)[1]) for address in observations.routes if split(address)[0] in hosts})]
+
+
+def _stalls(observations: Observations, end_ns: int) -> Iterator[tuple[str, str, int]]:
+    """Yield the TLS handshakes that got no response, without those that may yet get one. Between peers, few suffice."""
+    for client, address, route in observations.all_routes() if observations.sees_tls_hellos else ():
+        if times := len(LifeSigns(route.timelines("stalled"), end_ns).starts(0, end_ns - JUST_NOW_NS)):
+            is_peer = times >= MIN_REFUSALS and _is_mutual(client, address, observations)
+            yield client, address, _MANY_ATTEMPTS if is_peer else times
 
 
 def _mutual_aborts(observations: Observations) -> Iterator[tuple[str, str, int]]:
