@@ -126,3 +126,8 @@ def _may_be_packet_loss(absence: Absence, facts: ClusterFacts) -> bool:
     lost = (failure for failure in facts.unreached if failure.kind in ("unacknowledged", "unanswered"))
     is_hung = absence.kind == "hung" and absence.ended is None
     return is_hung and any(failure.ended is None and failure.receiver != absence.server for failure in lost)
+
+
+def settled_ns(facts: ClusterFacts) -> int:
+    """Return the time before which no verdict is certain, because a file from another member may yet change it."""
+    return facts.latest_file_ns and facts.latest_file_ns + thresholds.STABLE_NS

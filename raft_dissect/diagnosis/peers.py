@@ -24,7 +24,15 @@ from raft_dissect.values import Place
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, Election, Leadership, LinkFault, ServerName
+    from raft_dissect.cluster.facts import (
+        Absence,
+        ClusterFacts,
+        Election,
+        Leadership,
+        LinkFault,
+        ServerFact,
+        ServerName,
+    )
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.cluster.state.quorum import Quorum
@@ -403,12 +411,23 @@ def _silent_leader(gap: LeaderUnknown, before: ServerName, after: ServerName) ->
 def _observers(facts: ClusterFacts, missing: Sequence[ServerName]) -> tuple[ServerName, ...]:
     if facts.vantage is not None:
         return (facts.vantage,)
-    senders = (
-        failure.sender for failure in facts.unreached if failure.receiver in missing and failure.sender not in missing
-    )
-    # Without a failure of TCP, the unanswered requests are those of the only server that still sends.
-    sending = (known.name for known in facts.servers if known.last_seen and known.name not in missing)
+    lost = [absence for absence in facts.absences if absence.server in missing]
+    lost = [absence for absence in lost if absence.evidence == "isolated"] or lost
+    since = min((absence.begun for absence in lost), default=None)
+    failures = (failure for failure in facts.unreached if since is None or failure.last >= since)
+    senders = (failure.sender for failure in failures if failure.receiver in missing and failure.sender not in missing)
+    # Without a failure of TCP, the unanswered requests are those of the only server that sent at that time.
+    sending = (known.name for known in facts.servers if known.name not in missing and _sent_during(known, lost))
     return tuple(dict.fromkeys(senders)) or tuple(sending)[:1]
+
+
+def _sent_during(known: ServerFact, absences: Sequence[Absence]) -> bool:
+    """Whether a server's messages overlap with one of some absences. Without absences, whether it sent any."""
+    first, last = known.first_seen, known.last_seen
+    if first is None or last is None:
+        return False
+    periods = [(absence.begun, absence.unwatched or absence.ended or _NOW) for absence in absences]
+    return not periods or any(begun < last and first < until for begun, until in periods)
 
 
 def describe(missing: Sequence[Absence], *, is_ongoing: bool = True) -> str:

@@ -280,6 +280,9 @@ class Dissection:
     def _by_tick(self, block: PacketBlock, beats: Ticks, every_ns: int) -> Iterator[tuple[MessageBatch, int | None]]:
         """Feed a block tick by tick. With `every_ns`, ticks with only ordinary messages are merged."""
         times, begin = block.columns.times, block.begin
+        if self._is_merged and begin < block.end and block.file not in self.observations.files:
+            # Without this, the polls before a late file would take the time that no file covers for silence.
+            self.observations.file_reaches(block.file, times[begin])
         while begin < block.end:
             yield from self._pass(beats, times[begin], skips_idle=bool(every_ns))
             rest = block.part(begin, block.end)

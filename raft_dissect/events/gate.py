@@ -48,7 +48,7 @@ class Gate:
         self.is_holding = False
         """Whether the latest diagnosis has a finding that awaits confirmation."""
         self.is_returning = False
-        """Whether the end of an emitted absence awaits confirmation."""
+        """Whether the end of an emitted absence awaits confirmation, or a new file delays the absences."""
         self.hosts: set[ServerName | None] = set()
         """The hosts of the cluster's servers. Unlike ids, they do not repeat in other clusters."""
         self._absences: dict[_Key, Absence] = {}
@@ -89,7 +89,8 @@ class Gate:
         """Yield the servers that went missing or returned since the previous call, and the changes of the quorum."""
         # `peers_down` reports an `isolated` observer, without blaming the peer.
         absences = [absence for absence in facts.absences if absence.evidence != "isolated"]
-        confirmed = {absence for absence in absences if _is_confirmed(absence, facts, horizon)}
+        is_settled = horizon.is_last or horizon.now_ns >= confirmation.settled_ns(facts)
+        confirmed = {absence for absence in absences if is_settled and _is_confirmed(absence, facts, horizon)}
         for absence in absences:
             key: _Key = _MISSING, absence.server
             closed = self._closed.get(key, Place(0, 0))
@@ -104,7 +105,7 @@ class Gate:
         for key in list(self._absences):
             yield from self._withdraw_absence(key, facts, horizon, cluster)
         missing = {(_MISSING, absence.server) for absence in facts.absences if absence.ended is None}
-        self.is_returning = not missing.issuperset(self._absences)
+        self.is_returning = not missing.issuperset(self._absences) or (bool(absences) and not is_settled)
         if absences or self._quorum_lost is not None:
             yield from self._quorum(facts, confirmed, Place(horizon.now_ns, 0), cluster)
 
@@ -172,6 +173,7 @@ class Gate:
         self._held = {key: self._held.get(key, now.time_ns) for key in (*map(_key, new), *withdrawn)}
         waited = {key: NEVER_NS if is_last else now.time_ns - since_ns for key, since_ns in self._held.items()}
         held = [root for root in new if waited[_key(root)] < confirmation.finding_ns(root, facts) or root in unsure]
+        held = new if now.time_ns < confirmation.settled_ns(facts) and not is_last else held
         self.is_holding = bool(held)
         for finding in (finding for finding in new if finding not in held):
             yield from self._begin(finding, now)

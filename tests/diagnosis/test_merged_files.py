@@ -69,7 +69,7 @@ def test_the_time_between_two_captures_on_the_leader_is_no_outage(captured):
 
 def test_only_a_period_that_no_file_covers_is_a_break():
     periods = [(first * SECOND_NS, last * SECOND_NS) for first, last in ((0, 30), (10, 20), (25, 40), (50, 60))]
-    breaks = file_boundaries(periods, 60 * SECOND_NS, lambda *_: False).breaks
+    breaks = file_boundaries(dict(enumerate(periods)), 60 * SECOND_NS, lambda *_: False).breaks
     assert [round(edge.time_ns / SECOND_NS) for edge in breaks.edges] == [40, 50]
 
 
@@ -195,7 +195,9 @@ def test_a_file_from_the_next_day_is_no_rotation(captured, tmp_path):
 
 def test_a_part_with_one_packet_continues_a_rotation():
     periods = [(first * SECOND_NS, last * SECOND_NS) for first, last in ((0, 10), (13, 13), (20, 30))]
-    assert not any(timeline.edges for timeline in file_boundaries(periods, 30 * SECOND_NS, lambda *_: True))
+    assert not any(
+        timeline.edges for timeline in file_boundaries(dict(enumerate(periods)), 30 * SECOND_NS, lambda *_: True)
+    )
 
 
 def test_polls_do_not_revisit_the_forgotten_parts_of_a_long_rotation():
@@ -210,3 +212,76 @@ def test_polls_do_not_revisit_the_forgotten_parts_of_a_long_rotation():
 def test_files_from_the_leader_and_a_follower_are_no_rotation_however_soon_the_second_begins(captured, hosts):
     files = captured(_HEALTHY, hosts[0], 0, 9), captured(_HEALTHY, hosts[1], 9 + 1e-6, 21)
     assert "staggered_files" in {finding.kind for finding in analyze(files).findings}
+
+
+def test_a_file_continues_only_the_last_one_that_has_ended():
+    periods = [(first * SECOND_NS, last * SECOND_NS) for first, last in ((0, 10), (0, 20), (30, 40))]
+    ends = file_boundaries(dict(enumerate(periods)), 40 * SECOND_NS, lambda *_: True).ends
+    assert {edge.time_ns for edge in ends.edges} == {10 * SECOND_NS}
+
+
+def test_the_file_of_a_firewalled_member_does_not_continue_that_of_the_new_leader():
+    """The file of 10.77.0.3 ends just after its election. That of 10.77.0.2, which it replaced, begins 1 s later."""
+    assert run("health", "--json", *stored("firewalled-leader")).records[0]["state"] == "unknown"
+
+
+def test_two_members_that_get_no_heartbeats_do_not_show_that_there_is_no_leader():
+    """10.77.0.3 leads throughout. 10.77.0.4 loses its address, and the spare 10.77.0.1 replaces it 27 s later."""
+    assert "no_leader" not in {kind for kind, _ in alarms(stored("promoted-spare"))}
+
+
+def test_a_server_that_is_active_as_soon_as_another_file_shows_it_was_not_hung():
+    """10.77.0.1 has lost its address, and gets no response from 10.77.0.2. The leader's file shows that it follows."""
+    assert {server for _, server in alarms(stored("ignored-candidate"))} == {"10.77.0.1"}
+
+
+def test_the_first_packets_of_a_file_show_no_recovery():
+    """10.77.0.1 has moved for good. The vote requests in its own file begin 24 s after the first file has ended."""
+    ends = [event for event in run("events", "--json", *stored("moved")).records if event["event"] == "finding_ended"]
+    assert all(event["may_continue"] or event.get("superseded_by") for event in ends)
+    assert all(found.may_continue for found in alarms(stored("moved")).values() if found.ended)
+
+
+def test_a_stop_just_before_the_end_of_its_file_stays_reported():
+    """10.77.0.3 closes its connections 2 s before the file of 10.77.0.6 ends."""
+    assert "Server 10.77.0.3 was down" in " ".join(found.text for found in analyze(stored("clean-stop")).findings)
+
+
+def test_the_requests_of_an_earlier_file_do_not_clear_the_observer_of_a_later_one():
+    """10.77.0.2 follows until the leader's file ends. The next is from 10.77.0.3, which has lost its address."""
+    assert ("server_unresponsive", "10.77.0.2") not in alarms(stored("one-after-the-other"))
+
+
+def test_a_leader_whose_file_has_ended_is_not_suspected_of_a_later_loss_of_contact():
+    assert "server 10.77.0.1 first" not in run("health", *stored("one-after-the-other")).out
+
+
+def test_a_host_is_not_up_because_an_earlier_file_was_captured_on_it():
+    """The file of 10.77.0.1 ends as it loses power. That of 10.77.0.3 begins 9 s later."""
+    assert "firewall" not in {kind for kind, _ in alarms(stored("unplugged-leader"))}
+
+
+def test_an_address_conflict_explains_the_lost_packets_in_an_earlier_file():
+    """fd77::2 has lost its address before both files, but only the second one shows that."""
+    assert {kind for kind, _ in alarms(stored("earlier-loss"))} == {"address_conflict", "server_unresponsive"}
+
+
+def test_a_leader_whose_file_ends_is_not_hung():
+    """10.77.0.2 leads throughout. The longer file is from 10.77.0.1, which has lost its address."""
+    assert "hung" not in run("events", *stored("leader-ends-first")).out
+
+
+def test_events_wait_for_what_a_new_file_shows():
+    """fd77::7 shares its address with another host. The file of fd77::2 begins 9 s later, and shows that 6 leads."""
+    assert "fd77::6 is unresponsive" not in run("events", *stored("late-witness")).out
+
+
+def test_events_do_not_count_the_time_until_the_next_file_as_silence():
+    """10.77.0.3 is silent for the last 16 s of the leader's file, which is too short for a verdict."""
+    files = stored("long-break")
+    assert "unresponsive" not in run("events", files[0]).out + run("events", *files).out
+
+
+def test_events_do_not_take_a_long_break_for_a_rotation_before_missing_bytes_can_show():
+    """Heartbeats are 3 s apart, and the second file begins 50 s after the first has ended."""
+    assert "unresponsive" not in run("events", *stored("slow-break")).out

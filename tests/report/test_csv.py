@@ -178,7 +178,7 @@ def test_every_list_of_facts_is_in_the_table() -> None:
     for_diagnosis = {"sees_tcp", "estimated", "confirmed", "rosters", "last_commit", "last_write", "client_latencies"}
     for_diagnosis |= {"list_mismatch", "unresolved", "slow_stores", "write_doubt", "hosts", "listed", "rebindings"}
     for_diagnosis |= {"commit_stalls", "from_outside", "long_waits"}
-    for_diagnosis |= {"newcomers", "unreadable_configuration", "strangers", "only_at_followers"}
+    for_diagnosis |= {"newcomers", "unreadable_configuration", "strangers", "only_at_followers", "latest_file_ns"}
     assert set(facts.ClusterFacts._fields) - scalars - for_diagnosis <= set(FACTS)
 
 

@@ -129,6 +129,8 @@ class ClusterFacts(NamedTuple):
     """The hosts that are known not to be members, although a member's host connects to the cluster's port there."""
     only_at_followers: bool = False
     """Whether the files of several followers were merged without their leader's, which alone shows all followers."""
+    latest_file_ns: int = 0
+    """When the last of several files began, in nanoseconds since the epoch; 0 if they began together or are rotated."""
 
     @property
     def former_names(self) -> set[ServerName]:

@@ -7,19 +7,19 @@ Invariant: a silence that begins with the end of a file is no evidence.
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.thresholds import JUST_NOW_NS, RECURRING_NS, USER_TIMEOUT_NS
 from raft_dissect.observed.activity import Timeline
+from raft_dissect.observed.life_signs import LifeSigns
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
+    from collections.abc import Callable, Collection, Mapping
 
     from raft_dissect.cluster.facts import ServerName
     from raft_dissect.cluster.network.evidence import Evidence
-    from raft_dissect.observed.life_signs import LifeSigns
+    from raft_dissect.observed.observations import Observations
 
 
 class FileBoundaries(NamedTuple):
@@ -35,19 +35,17 @@ NONE = FileBoundaries(Timeline(), Timeline(), Timeline())
 
 
 def file_boundaries(
-    periods: Collection[tuple[int, int]], end_ns: int, is_rotation: Callable[[int, int], bool]
+    files: Mapping[int, tuple[int, int]], end_ns: int, is_rotation: Callable[[int, int], bool]
 ) -> FileBoundaries:
     """Return the boundaries of files, given the times of their first and last packets so far.
 
-    `is_rotation(last_ns, first_ns)` is whether the next file to begin continues one that has ended. A file that has
-    been silent for a while cannot be told from one that has ended.
+    `is_rotation(earlier, later)` is whether a file continues one that has ended. A file that has been silent for a
+    while cannot be told from one that has ended.
     """
-    firsts, lasts = sorted(first for first, _ in periods), sorted(last for _, last in periods)
-    # A file with a single packet begins when it ends, so a start at the same time does not end the search.
-    nexts = ((last, firsts[bisect_left(firsts, last) : bisect_right(firsts, last) + 1]) for last in lasts)
-    successions = ((last, first) for last, following in nexts for first in following)
-    continued = {time_ns for succession in successions if is_rotation(*succession) for time_ns in succession}
-    starts = [first for first in firsts if first - firsts[0] > JUST_NOW_NS and first not in continued]
+    firsts, lasts = sorted(first for first, _ in files.values()), sorted(last for _, last in files.values())
+    successors = _successors(files, is_rotation)
+    continued, continuing = {files[file][1] for file in successors}, {files[file][0] for file in successors.values()}
+    starts = [first for first in firsts if first - firsts[0] > JUST_NOW_NS and first not in continuing]
     ends = [last for last in lasts if end_ns - last > JUST_NOW_NS and last not in continued]
     found = FileBoundaries(Timeline(), Timeline(), Timeline())
     for timeline, times in (found.starts, starts), (found.ends, ends):
@@ -59,18 +57,39 @@ def file_boundaries(
     return found
 
 
-def may_be_rotation(
-    servers: Collection[ServerName], drops: LifeSigns, evidence: Evidence, last_ns: int, first_ns: int
-) -> bool:
-    """Whether a file that begins at `first_ns` may continue one that ended at `last_ns`.
+def _successors(files: Mapping[int, tuple[int, int]], is_rotation: Callable[[int, int], bool]) -> dict[int, int]:
+    """Map the parts of rotations to their next parts. A file continues at most one other: the last that has ended."""
+    found: dict[int, int] = {}
+    earlier: list[int] = []
+    for file in sorted(files, key=files.__getitem__):
+        ended = (other for other in earlier if files[other][1] <= files[file][0])
+        latest = max(ended, key=lambda other: files[other][1], default=None)
+        if latest is not None and is_rotation(latest, file):
+            found[latest] = file
+            earlier.remove(latest)
+        earlier.append(file)
+    return found
 
-    The gap between them proves nothing, because a rotation during an outage has one too. Bytes that are missing in it
-    (`drops`), or a change of the visible servers, do.
+
+def may_be_rotation(
+    servers: Collection[ServerName], observations: Observations, evidence: Evidence, earlier: int, later: int
+) -> bool:
+    """Whether a file may continue one that has ended.
+
+    The gap between them proves nothing, because a rotation during an outage has one too. Bytes that are missing in it,
+    another capture point, or a change of the visible servers, do.
     """
-    has_changed = (
+    (_, last_ns), (first_ns, _) = observations.files[earlier], observations.files[later]
+    if first_ns - last_ns >= RECURRING_NS:
+        return False
+    if LifeSigns([observations.drops], evidence.end.time_ns).within(last_ns, first_ns):
+        return False
+    before, after = evidence.capture_points.get(earlier), evidence.capture_points.get(later)
+    if before and after and before.isdisjoint(after):
+        return False
+    return not any(
         _vanishes(name, evidence, last_ns, first_ns) or _appears(name, evidence, first_ns) for name in servers
     )
-    return first_ns - last_ns < RECURRING_NS and not drops.within(last_ns, first_ns) and not any(has_changed)
 
 
 def _vanishes(name: ServerName, evidence: Evidence, last_ns: int, first_ns: int) -> bool:

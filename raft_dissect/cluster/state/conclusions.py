@@ -54,7 +54,12 @@ def concluded(
     evidence.vantage = capture_point(facts, evidence)
     leadership = facts.current_leader
     only_at_followers = leadership is not None and evidence.is_seen_only_by_peers(leadership.leader)
-    facts = facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp, only_at_followers=only_at_followers)
+    facts = facts._replace(
+        vantage=evidence.vantage,
+        sees_tcp=evidence.sees_tcp,
+        only_at_followers=only_at_followers,
+        latest_file_ns=evidence.latest_file_ns,
+    )
     facts = facts._replace(confirmed=facts.confirmed or bool(facts.rosters), newcomers=(*newcomers(facts, evidence),))
     if is_one_way(facts, evidence):
         return _without_silence(facts, gaps)

@@ -93,10 +93,10 @@ def _has_session(view: HostView, voter: ServerName, evidence: Evidence) -> bool:
 class _Periods:
     def __init__(self, facts: ClusterFacts, evidence: Evidence | None) -> None:
         self._facts, self._evidence = facts, evidence
-        observers = _observers(facts)
+        observers = _observers(facts, evidence)
         self._blinding = [a for a in facts.absences if a.server in observers or a.evidence == "isolated"]
         """The absences during which the observer may have been at fault."""
-        self._misaddressed = _misaddressed(facts)
+        self._misaddressed = _misaddressed(facts, evidence)
         listeners = {listener for _, listener, _ in evidence.contacts} if evidence else ()
         self._lacks_a_sender = evidence is not None and any(bypasses_capture(name, evidence) for name in listeners)
         """Whether the capture would not show the heartbeats of some server."""
@@ -287,7 +287,7 @@ def _others_kept_campaigning(facts: ClusterFacts, gap: Leaderless, evidence: Evi
     A server to which nobody connects would do so under any leader, and may be the observer at another address.
     """
     missing = {absence.server for absence in facts.absences if absence.overlaps(gap.first, gap.last)}
-    missing |= {name for found in _misaddressed(facts) for name in found.servers}
+    missing |= {name for found in _misaddressed(facts, evidence) for name in found.servers}
     rounds: dict[ServerName, list[int]] = {}
     for election in between(facts.elections, gap.first, gap.last):
         if election.candidate not in missing and election.candidate != facts.vantage:
@@ -301,16 +301,19 @@ def _others_kept_campaigning(facts: ClusterFacts, gap: Leaderless, evidence: Evi
     )
 
 
-def _misaddressed(facts: ClusterFacts) -> list[Rebinding]:
+def _misaddressed(facts: ClusterFacts, evidence: Evidence | None) -> list[Rebinding]:
     """Return the periods in which the observer had lost its address. A second MAC address alone does not show that."""
-    own = (found for found in facts.rebindings if found.servers & _observers(facts))
+    own = (found for found in facts.rebindings if found.servers & _observers(facts, evidence))
     return [found for found in own if found.is_proven or not found.is_taken]
 
 
-def _observers(facts: ClusterFacts) -> set[ServerName]:
-    """Return the servers at which the capture may have been taken."""
+def _observers(facts: ClusterFacts, evidence: Evidence | None = None) -> set[ServerName]:
+    """Return the servers at which the capture, or one of its files, may have been taken."""
+    points = [*evidence.capture_points.values()] if evidence else []
     if facts.vantage is not None:
         return {facts.vantage}
+    if points and all(points) and not set.intersection(*points):
+        return set().union(*points)
     configuration = facts.configuration
     seen = {server.name for server in facts.servers if server.first_seen is not None}
     seen -= {move.successor for move in facts.rebindings if move.is_proven and move.server in seen - {move.successor}}

@@ -14,7 +14,7 @@ from raft_dissect.cluster.state.forgotten import with_forgotten
 from raft_dissect.cluster.state.hosts import lacks_address
 from raft_dissect.cluster.state.intermittent import is_intermittent
 from raft_dissect.cluster.state.losses import is_lossy, lossy_links
-from raft_dissect.cluster.state.observable import is_outdated
+from raft_dissect.cluster.state.observable import is_outdated, with_unseen_past
 from raft_dissect.cluster.state.outages import (
     SUSTAINED_NS,
     Outage,
@@ -53,7 +53,8 @@ def link_faults(facts: ClusterFacts, failed: Sequence[Outage], evidence: Evidenc
     blocked = [fault._replace(kind="blocked") if _may_lack_acks(fault, blocked) else fault for fault in blocked]
     found = (*losses, *blocked)
     found = tuple(fault._replace(is_selective=True) if _passes_probes(fault, facts) else fault for fault in found)
-    faults = [fault for fault in found if not any(_is_misaddressed(fault, doubt) for doubt in facts.rebindings)]
+    doubts = [with_unseen_past(rebinding, evidence) for rebinding in facts.rebindings]
+    faults = [fault for fault in found if not any(_is_misaddressed(fault, doubt) for doubt in doubts)]
     return tuple(sorted(with_forgotten(faults, facts.unreached, evidence), key=lambda fault: fault.place))
 
 

@@ -33,7 +33,7 @@ def capture_point(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
     if len(facts.hosts) == 1 and facts.hosts[0].server is not None:
         return facts.hosts[0].server
     name = _serving_alone(evidence) or evidence.vantage
-    if name is None or evidence.is_seen_only_by_peers(name):
+    if name is None or evidence.is_seen_only_by_peers(name) or evidence.is_silent_in_a_file(name):
         return None
     if any(lost.sender == name and may_be_flooded(lost, facts, evidence) for lost in facts.unreached):
         return None

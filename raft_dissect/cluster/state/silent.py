@@ -116,6 +116,7 @@ class _Server:
         facts, evidence = self._facts, self._evidence
         pause_ns = untimed_pause_ns(facts)
         gaps = [gap[:2] for gap in facts.leaderless] + [gap[:2] for gap in facts.leader_unknown]
+        gaps = [gap for gap in gaps if not evidence.is_at_end_of_file(gap[0])]
         for first in (first for first, last in gaps if last.time_ns - first.time_ns >= pause_ns):
             leader = facts.leader_at(first)
             if leader is None or leader.leader != self._name or self._may_have_closed(first):
