@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.network.file_boundaries import NONE, file_boundaries, may_be_rotation
 from raft_dissect.cluster.servers.directory import hosts_of
-from raft_dissect.cluster.thresholds import BLOCKED_NS, IN_FLIGHT_NS
+from raft_dissect.cluster.thresholds import IN_FLIGHT_NS
 from raft_dissect.observed.activity import PAUSE_NS
 from raft_dissect.observed.life_signs import LifeSigns
 from raft_dissect.util.addresses import is_literal, port_number, split
@@ -92,7 +92,9 @@ class Evidence:
         """Whether the start of the capture is still remembered."""
         self._at_port: dict[tuple[ServerName, EvidenceKind, ServerName | None], LifeSigns] = {}
         self._raft_from: dict[tuple[ServerName, ServerName | None], LifeSigns] = {}
-        files, drops = observations.files, LifeSigns([observations.drops], end.time_ns)
+        self.files = files = observations.files
+        """If several files are merged: the times of the first and the latest packet of each."""
+        drops = LifeSigns([observations.drops], end.time_ns)
         is_rotation = partial(may_be_rotation, self._links, observations, self)
         boundaries = file_boundaries(files, end.time_ns, is_rotation) if files else NONE
         self.file_starts = LifeSigns([boundaries.starts], end.time_ns)
@@ -115,59 +117,16 @@ class Evidence:
         """Whether two packets are in the same file, and the capture reported no drops between them."""
         return first.file == last.file and not self.drops.within(first.time_ns, last.time_ns)
 
-    @property
-    def latest_file_ns(self) -> int:
-        """The last of `file_starts`; 0 if there is none.
-
-        A file after a pause counts until it has had the time to show missing bytes, which rule out a rotation.
-        """
-        now_ns, pause_ns = self.end.time_ns, self.timing.pause_ns
-        firsts = sorted(first_ns for first_ns, _ in self._observations.files.values())
-        young = (first_ns for first_ns in firsts[1:] if first_ns > now_ns - BLOCKED_NS)
-        unproven = (ns for ns in young if not self.packets_of_others(()).within(ns - pause_ns, ns - 1))
-        return max(((self.file_starts.last_until(now_ns) or Place(0, 0)).time_ns, *unproven))
-
-    def is_at_start_of_file(self, place: Place) -> bool:
-        """Whether a packet is among the first of a file that begins after others, and continues none of them."""
-        first_ns, _ = self._observations.files.get(place.file, (0, 0))
-        return place.time_ns - first_ns <= self.timing.pause_ns and bool(self.file_starts.within(first_ns, first_ns))
-
-    def is_at_end_of_file(self, place: Place) -> bool:
-        """Whether a packet is among the last of a file that ends before others, and that none of them continues."""
-        cut = self.end_of_file(place)
-        return cut is not None and cut.time_ns - place.time_ns <= self.timing.pause_ns
-
-    def end_of_file(self, place: Place) -> Place | None:
-        """Return the first end of a file that may hide the sequel of a packet; None if its file lasts to the end."""
-        _, last_ns = self._observations.files.get(place.file, (0, 0)) if place.frame else (0, 0)
-        return self.file_ends.first_from(max(place.time_ns, last_ns))
-
     @cached_property
     def capture_points(self) -> dict[int, set[ServerName]]:
         """The servers at which each of several files may have been taken: those that take part in all its exchanges."""
         found: dict[int, set[ServerName]] = {}
-        for client, address, route in self._observations.all_routes() if self._observations.files else ():
+        for client, address, route in self._observations.all_routes() if self.files else ():
             if (listener := self.directory.at(address)) is not None and self._is_exchange(route):
                 ends = {self.directory.on(client), listener}
-                for file in (route.files or set()) & self._observations.files.keys():
+                for file in (route.files or set()) & self.files.keys():
                     found[file] = found.get(file, ends) & ends
         return found
-
-    def is_seen_only_by_peers(self, name: ServerName) -> bool:
-        """Whether several peers of a server are captured, but no two in one file, as they would be in its own.
-
-        A traced server has a file, although deduplication may have left out all its connections.
-        """
-        if not self._observations.files or self.is_traced(name):
-            return False
-        routes = (({client, to} - {name}, route) for client, to, route in self.visits if name in (client, to))
-        shown = {(file, peer) for peers, route in routes for peer in peers for file in route.files or ()}
-        return len({file for file, _ in shown}) == len(shown) and len({peer for _, peer in shown}) > 1
-
-    def is_silent_in_a_file(self, name: ServerName) -> bool:
-        """Whether a whole file has no packet from a server's host. Only the part of a rotation would be its own."""
-        periods = self._observations.files.values() if self.has_boundaries and self.sees_tcp else ()
-        return any(not self.packets(name).within(*period) for period in periods if period[0] <= self.end.time_ns)
 
     def packets(self, name: ServerName) -> LifeSigns:
         """Return the times at which a server's host sent any TCP packet."""

@@ -14,6 +14,7 @@ from raft_dissect.cluster.state.host_doubts import with_host_doubts
 from raft_dissect.cluster.state.host_views import host_views, without_refuted_restarts
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.links import link_faults
+from raft_dissect.cluster.state.merged_files import is_seen_only_by_peers, latest_file_ns
 from raft_dissect.cluster.state.newcomers import newcomers
 from raft_dissect.cluster.state.observable import capture_point, is_one_way, observable_attempts
 from raft_dissect.cluster.state.outages import outages, responses_are_stuck, without_listen_overflows
@@ -53,12 +54,12 @@ def concluded(
         facts = without_refuted_restarts(facts)
     evidence.vantage = capture_point(facts, evidence)
     leadership = facts.current_leader
-    only_at_followers = leadership is not None and evidence.is_seen_only_by_peers(leadership.leader)
+    only_at_followers = leadership is not None and is_seen_only_by_peers(leadership.leader, evidence)
     facts = facts._replace(
         vantage=evidence.vantage,
         sees_tcp=evidence.sees_tcp,
         only_at_followers=only_at_followers,
-        latest_file_ns=evidence.latest_file_ns,
+        latest_file_ns=latest_file_ns(evidence),
     )
     facts = facts._replace(confirmed=facts.confirmed or bool(facts.rosters), newcomers=(*newcomers(facts, evidence),))
     if is_one_way(facts, evidence):

@@ -12,7 +12,8 @@ from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.hosts import has_no_quorum, is_unreachable, sole_leader
 from raft_dissect.cluster.state.losses import is_lossy
-from raft_dissect.cluster.state.observable import bypasses_capture, is_in_all_files, observable
+from raft_dissect.cluster.state.merged_files import is_in_all_files
+from raft_dissect.cluster.state.observable import bypasses_capture, observable
 from raft_dissect.cluster.state.out_of_reach import may_be_led_elsewhere
 from raft_dissect.cluster.state.quorum import possible_successors, quorum, shortages
 from raft_dissect.cluster.state.visibility import is_refused_for_leader

@@ -14,7 +14,7 @@ from raft_dissect.cluster.state.forgotten import with_forgotten
 from raft_dissect.cluster.state.hosts import lacks_address
 from raft_dissect.cluster.state.intermittent import is_intermittent
 from raft_dissect.cluster.state.losses import is_lossy, lossy_links
-from raft_dissect.cluster.state.observable import is_outdated, with_unseen_past
+from raft_dissect.cluster.state.merged_files import end_of_file, is_outdated, with_unseen_past
 from raft_dissect.cluster.state.outages import (
     SUSTAINED_NS,
     Outage,
@@ -60,7 +60,7 @@ def link_faults(facts: ClusterFacts, failed: Sequence[Outage], evidence: Evidenc
 
 def _until_untested(fault: LinkFault, facts: ClusterFacts, evidence: Evidence) -> LinkFault:
     """End a fault with its last evidence, if the sender's host has since stopped the attempts, or their file ended."""
-    cut = evidence.end_of_file(fault.last)
+    cut = end_of_file(fault.last, evidence)
     is_unseen = cut is not None and is_outdated(cut, evidence.end)
     is_unsent = any(view.server == fault.sender and fault.receiver in view.attempts.unsent for view in facts.hosts)
     return (

@@ -9,16 +9,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.state.merged_files import is_seen_only_by_peers, is_silent_in_a_file
 from raft_dissect.cluster.state.overheard import may_be_flooded, without_overheard
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from raft_dissect.cluster.facts import ClusterFacts, Rebinding, ServerName, Silence, Unreached
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName, Silence, Unreached
     from raft_dissect.cluster.facts.hosts import HostView
     from raft_dissect.cluster.network.evidence import Evidence
-    from raft_dissect.cluster.state.causes import Episode
 
 _FROM_SILENCE = ("unanswered", "unacknowledged", "untaken", "unresolved")
 """Kinds of `Unreached` that a single dropped response can cause or prolong."""
@@ -33,7 +31,7 @@ def capture_point(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
     if len(facts.hosts) == 1 and facts.hosts[0].server is not None:
         return facts.hosts[0].server
     name = _serving_alone(evidence) or evidence.vantage
-    if name is None or evidence.is_seen_only_by_peers(name) or evidence.is_silent_in_a_file(name):
+    if name is None or is_seen_only_by_peers(name, evidence) or is_silent_in_a_file(name, evidence):
         return None
     if any(lost.sender == name and may_be_flooded(lost, facts, evidence) for lost in facts.unreached):
         return None
@@ -93,37 +91,6 @@ def observable(first: Place, last: Place, evidence: Evidence, least_ns: int = 0)
     least_ns = least_ns or evidence.timing.hung_ns
     long = [(since, until) for since, until in complete if until.time_ns - since.time_ns >= least_ns]
     return (long[0][0], long[-1][1]) if long else None
-
-
-def is_in_all_files(first: Place, last: Place, evidence: Evidence) -> bool:
-    """Whether all files cover a period, or enough of it for an election. Otherwise its capture point is unknown."""
-    begun, ended = evidence.file_starts.last_until(evidence.end.time_ns), evidence.file_ends.first_from(0)
-    covered_ns = min(last, ended or last).time_ns - max(first, begun or first).time_ns
-    return covered_ns >= min(last.time_ns - first.time_ns, evidence.timing.election_ns)
-
-
-def end_of_its_file(episode: Episode, failures: Iterable[Unreached], evidence: Evidence) -> Place | None:
-    """Return the end of a file after which an episode has no attempt; None if there is no such file."""
-    if not evidence.has_boundaries:
-        return None
-    until = episode.ended or evidence.end
-    due_ns = until.time_ns - evidence.timing.pause_ns * bool(episode.ended)  # later requests belong to the recovery
-    failed = (lost.last for lost in failures if lost.receiver == episode.server and lost.place <= until)
-    tried = max(episode.place, evidence.raft_to(episode.server).last_until(due_ns) or episode.place, *failed)
-    cut = evidence.end_of_file(tried)
-    return cut if cut is not None and cut.time_ns <= due_ns else None
-
-
-def with_unseen_past(rebinding: Rebinding, evidence: Evidence) -> Rebinding:
-    """Backdate a rebinding that shows as soon as a file begins. It may have caused what earlier files show."""
-    first_ns = rebinding.first.time_ns
-    is_older = evidence.file_starts.within(first_ns - thresholds.RETRY_NS, first_ns)
-    return rebinding._replace(first=Place(evidence.first_ns, 0)) if is_older else rebinding
-
-
-def is_outdated(file_end: Place, now: Place) -> bool:
-    """Whether a file no longer shows the present state. Captures that are stopped by hand end seconds apart."""
-    return now.time_ns - file_end.time_ns >= thresholds.STABLE_NS
 
 
 def observable_attempts(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:

@@ -18,7 +18,14 @@ from raft_dissect.cluster.network.loss_rates import may_be_own_loss
 from raft_dissect.cluster.state.backoff import all_back_ns, reconnected_ns
 from raft_dissect.cluster.state.causes import STOPPED, attempts, verdict
 from raft_dissect.cluster.state.hosts import may_lead_unseen
-from raft_dissect.cluster.state.observable import end_of_its_file, is_outdated, observable, with_unseen_past
+from raft_dissect.cluster.state.merged_files import (
+    asked_since_ns,
+    end_of_its_file,
+    is_at_start_of_file,
+    is_outdated,
+    with_unseen_past,
+)
+from raft_dissect.cluster.state.observable import observable
 from raft_dissect.cluster.state.observer_hosts import ObserverHosts
 
 if TYPE_CHECKING:
@@ -64,7 +71,7 @@ class Observers:
             return episode  # neither depends on the capture, or on a connection that the peer opens
         cut = end_of_its_file(episode, self._unreached, self._evidence)
         seen = self._from_traffic(episode) if cut is None else self._from_one_file(episode, cut)
-        if seen is None or seen.ended is None or not self._evidence.is_at_start_of_file(seen.ended):
+        if seen is None or seen.ended is None or not is_at_start_of_file(seen.ended, self._evidence):
             return seen
         # The server may have been just as active all along, out of the earlier files' sight. That is no recovery.
         if cut is None and "raft unanswered" in seen.attempts:
@@ -169,7 +176,7 @@ class Observers:
         misaddressed = {server for found in rebound for server in found.servers}
         if name in misaddressed and episode.evidence != "isolated":
             return self._until_reached(episode, rebound).observing("address rebound", "observer answered")
-        period = _asked_since_ns(episode, evidence), (episode.ended or evidence.end).time_ns
+        period = asked_since_ns(episode, evidence), (episode.ended or evidence.end).time_ns
         failing = [outage for sender in self._outages.get(name, ()) for outage in self._failing(sender, name, period)]
         senders = {link.sender for link in evidence.links(name) if link.receiver == name}
         observers = {sender for sender in senders if evidence.raft_from(sender, name).within(*period)}
@@ -404,13 +411,6 @@ class Observers:
             for host, listener, sent in evidence.requests_from_undialled()
             if listener != evidence.vantage and (last := sent.last_until(evidence.end.time_ns))
         ]
-
-
-def _asked_since_ns(episode: Episode, evidence: Evidence) -> int:
-    """Return the time from which requests belong to an episode. Those of a file that ended before it do not."""
-    since_ns = episode.begun.time_ns - evidence.timing.following_ns
-    cut = evidence.file_ends.last_until(episode.begun.time_ns)
-    return since_ns if cut is None else max(since_ns, cut.time_ns + 1)
 
 
 def _drew_an_error(outage: Outage) -> bool:

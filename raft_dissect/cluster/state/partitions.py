@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.state.causes import Episode, attempts
+from raft_dissect.cluster.state.merged_files import end_of_file
 from raft_dissect.cluster.timing import SLOWEST
 
 if TYPE_CHECKING:
@@ -39,7 +40,7 @@ def cut_off(facts: ClusterFacts, observers: Observers, evidence: Evidence) -> It
             continue
         name = hub if is_alone else _without_leader(fault, hub, facts, evidence)
         if name is not None and not (is_ambiguous and name == hub):
-            unwatched = fault.ended if fault.may_continue and evidence.end_of_file(fault.last) else None
+            unwatched = fault.ended if fault.may_continue and end_of_file(fault.last, evidence) else None
             ended = None if unwatched else fault.ended or _follows_another(name, fault, facts, evidence)
             is_untested = fault.may_be_overflow and name == fault.receiver
             outcomes = attempts("host answered" if is_untested else "link unanswered", "observer answered")

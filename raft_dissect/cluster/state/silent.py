@@ -12,6 +12,7 @@ from raft_dissect.cluster.state.backoff import reconnected_ns
 from raft_dissect.cluster.state.campaigns import campaigning, is_spare, until_reached
 from raft_dissect.cluster.state.causes import Episode, attempts
 from raft_dissect.cluster.state.delivery import Delivery
+from raft_dissect.cluster.state.merged_files import is_at_end_of_file
 from raft_dissect.cluster.state.observable import observable
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.cluster.timing import SLOWEST, timing
@@ -116,7 +117,7 @@ class _Server:
         facts, evidence = self._facts, self._evidence
         pause_ns = untimed_pause_ns(facts)
         gaps = [gap[:2] for gap in facts.leaderless] + [gap[:2] for gap in facts.leader_unknown]
-        gaps = [gap for gap in gaps if not evidence.is_at_end_of_file(gap[0])]
+        gaps = [gap for gap in gaps if not is_at_end_of_file(gap[0], evidence)]
         for first in (first for first, last in gaps if last.time_ns - first.time_ns >= pause_ns):
             leader = facts.leader_at(first)
             if leader is None or leader.leader != self._name or self._may_have_closed(first):
