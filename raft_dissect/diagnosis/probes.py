@@ -183,8 +183,10 @@ def _unanswered_clients(facts: ClusterFacts, view: HostView) -> Iterator[Finding
 def _stalled_handshakes(facts: ClusterFacts, view: HostView) -> Iterator[Finding]:
     """Yield the peers that may have hung before the capture. A lost response looks the same, so none is missing."""
     judged = {*facts.still_missing, *view.attempts.intercepted, *view.unreachable, *dict(view.probes)}
+    # A peer that cannot accept connections still sends on its old ones. This server then has no way to respond.
+    is_mute = view.server is not None and facts.last_seen(view.server) is None
     for name in () if is_unreachable(facts, view) else view.long_stalled:
-        if name not in judged and not is_sending(facts, name):
+        if name not in judged and (is_mute or not is_sending(facts, name)):
             wait = duration(dict(view.awaited)[name] / SECOND_NS)
             summary = f"{server(name)} has not answered a TLS handshake for {wait}"
             text = Description(summary, "its host acknowledged the request, as it does for a hung process")

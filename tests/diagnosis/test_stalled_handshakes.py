@@ -99,3 +99,10 @@ def test_a_hang_stays_reported_after_the_server_has_sent_a_single_packet():
 def test_a_spare_names_a_hung_peer_after_a_few_handshakes():
     """Captured with tcpdump at LXD's spare 10.77.0.5. The leader, 10.77.0.3, hangs after 13 s."""
     assert "server 10.77.0.3 is hung" in run("health", str(TEST_DATA / "reported/hung-leader-at-spare.pcap.xz")).out
+
+
+def test_a_voter_is_not_unresponsive_to_a_candidate_that_cannot_accept_its_connection():
+    """At voter 3. Member 1 is stopped, and member 2, which is out of file descriptors, keeps requesting votes."""
+    line = run("health", str(TEST_DATA / "services/out-of-files-candidate.pcapng.xz")).out
+    assert line.startswith("unknown: server 10.77.0.2 has not answered a TLS handshake")
+    assert "10.77.0.3" not in line

@@ -327,7 +327,10 @@ class _Server:
         if not is_connected and gap.until is None and self._delivery.is_dialling(sender):
             return False  # a failure is reported only after several SYNs
         since_ns = gap.since.time_ns if gap.since else 0
-        if not is_connected and self._evidence.at_port(sender, "stalled", self._name).first_from(since_ns):
+        is_awaited = any(view.server == self._name and sender in view.long_stalled for view in self._facts.hosts)
+        if not is_connected and (
+            is_awaited or self._evidence.at_port(sender, "stalled", self._name).first_from(since_ns)
+        ):
             return False  # the sender's process leaves the handshakes unanswered
         harmless = ("unacknowledged", "unanswered") if is_connected else ("unacknowledged",)
         lasting = (lost for lost in inbound if lost.sender == self._name or lost.kind not in harmless)

@@ -33,6 +33,7 @@ _SETTLE_SECONDS = 12
 _NO_BLAME = "is (probably )?leader|follows|is a running spare|gets no response|entered term|cannot connect to"
 _SYMPTOMS = "could not connect|cannot connect|gets no response|requested votes"
 _MISSING = "is (down|gone|hung|unre|cut off)"
+_LISTED_AS_MISSING = r"(?:(?:,| and) \S+)* (?:is|are) (?:down|hung|unresponsive|cut off)"
 
 
 class Scenario(NamedTuple):
@@ -175,7 +176,8 @@ class Lab:
         if code not in (HEALTHY, DEGRADED, NO_LEADER, UNKNOWN):
             return "ERROR"
         healthy = any_of([member for member in self.members if member not in (*truth.faulty, *truth.excused)])
-        blame = rf"[:;] server {healthy} (?!{_NO_BLAME})|(start|bring back) servers? {healthy}"
+        listed = rf"servers? (?:\S+(?:,| or| and) )*{healthy}"
+        blame = rf"[:;] server {healthy} (?!{_NO_BLAME})|(start|bring back) {listed}|{listed}{_LISTED_AS_MISSING}"
         if code not in (*truth.codes, UNKNOWN) or re.search(blame, output) or output.startswith("cluster 1"):
             return "FALSE"
         leader = re.search(r"(?:the leader, )server (\S+);|server (\S+) is (?:probably )?leader", output)
