@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.encrypted.discovery import EncryptedClusters
 from raft_dissect.cluster.inspected import current
+from raft_dissect.cluster.thresholds import UNANSWERED_NS
 from raft_dissect.events.pace import is_remark
 from raft_dissect.observed.activity import OVERDUE_NS
 from raft_dissect.util.units import SECOND_NS
@@ -75,6 +76,11 @@ class Estimates:
         latest = self._dissection.inspections.values()
         watched = (found for found in latest if found.first != found.place or found.place.time_ns >= now_ns)
         return current(watched, self._observations, reach, now_ns)
+
+    def second_inspection_ns(self) -> int:
+        """Return when a host's second inspection is due, which may explain a silence; 0 if none is awaited."""
+        single = (found.place.time_ns for found in self._dissection.inspections.values() if found.first == found.place)
+        return max((time_ns + UNANSWERED_NS for time_ns in single), default=0)
 
     def refresh(self, now_ns: int) -> None:
         """Update the facts for a display once a second, even when no poll is due."""

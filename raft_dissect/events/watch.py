@@ -239,7 +239,7 @@ class Watch:
             ):
                 continue
             events = sorted(
-                self._poll(analysis, state, Horizon(now_ns, self._complete_ns, is_last), number),
+                self._poll(analysis, state, self._horizon(now_ns, is_last=is_last), number),
                 key=_place_of,
             )
             state.throttle.record(now_ns, events)
@@ -252,6 +252,10 @@ class Watch:
             self._forget(now_ns)
         found, self._waiting = sorted(self._waiting, key=_place_of), []
         return found
+
+    def _horizon(self, now_ns: int, *, is_last: bool) -> Horizon:
+        awaited_ns = 0 if self.estimated is None or is_last else self.estimated.second_inspection_ns()
+        return Horizon(now_ns, max(self._complete_ns, awaited_ns), is_last)
 
     def _readable(self, now_ns: int) -> Sequence[Analysis]:
         """Return the clusters to poll. As in a report, the estimates apply until a whole message has been read."""
@@ -290,7 +294,7 @@ class Watch:
         estimates.update(now_ns)
         self._retire(estimates.facts)
         self._leader_ns = {analysis: self._leader_ns.get(analysis, 0) for analysis in estimates.facts}
-        is_settled, horizon = bool(estimates.facts), Horizon(now_ns, self._complete_ns, is_last)
+        is_settled, horizon = bool(estimates.facts), self._horizon(now_ns, is_last=is_last)
         for number, (analysis, facts) in enumerate(estimates.facts.items()):
             for leadership in facts.leaders if facts.estimated else ():  # a sole voter sends nothing
                 if leadership.first.time_ns > self._leader_ns[analysis]:

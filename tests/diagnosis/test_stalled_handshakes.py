@@ -106,3 +106,10 @@ def test_a_voter_is_not_unresponsive_to_a_candidate_that_cannot_accept_its_conne
     line = run("health", str(TEST_DATA / "services/out-of-files-candidate.pcapng.xz")).out
     assert line.startswith("unknown: server 10.77.0.2 has not answered a TLS handshake")
     assert "10.77.0.3" not in line
+
+
+def test_events_wait_for_the_inspection_that_shows_the_candidate_to_be_out_of_files():
+    """The same cluster, at member 2. Its host is inspected after 0.5 s, and then again after 4.7 s."""
+    text = run("events", str(TEST_DATA / "services/out-of-files-candidate.own.pcapng.xz")).out
+    assert "out of file descriptors" in text
+    assert "hung" not in text
