@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.state.losses import has_lossy_leader
 from raft_dissect.cluster.state.quorum import has_unmatched_names
 from raft_dissect.diagnosis.findings import MAX_SEPARATE_FINDINGS, Advice, Description, Finding
 from raft_dissect.diagnosis.words import REASONS, SAFE_RESTART, capital, seconds_between, server, servers
@@ -108,7 +109,8 @@ def flapping_voters(facts: ClusterFacts) -> Iterator[Finding]:
     for configuration in facts.configurations:
         if configuration.committed is not False:
             before, voters = voters, {member.id for member in configuration.servers if member.role == table.VOTER}
-            for id_ in before - voters:
+            # A leader that loses packets demotes the healthy members that it fails to reach.
+            for id_ in () if before <= voters or has_lossy_leader(facts, configuration.place) else before - voters:
                 demotions.setdefault(id_, []).append(configuration.place)
     for id_, places in sorted(demotions.items()):
         if len(places) >= _FLAPPING_DEMOTIONS:

@@ -9,6 +9,7 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.causes import Episode, attempts
 from raft_dissect.cluster.state.health import keeps_pausing, round_seconds
+from raft_dissect.cluster.state.losses import has_lossy_leader
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Place
 
@@ -76,7 +77,9 @@ def _unled(
     # few rounds, and a member that was removed asks for votes in the same way.
     is_at_leader = facts.vantage == leader.leader or heartbeats.last_until(evidence.end.time_ns) is not None
     if not is_at_leader and (
-        len(rounds) < thresholds.MIN_REFUSALS or not _has_taken_part(name, first, facts, evidence)
+        len(rounds) < thresholds.MIN_REFUSALS
+        or not _has_taken_part(name, first, facts, evidence)
+        or has_lossy_leader(facts, first)
     ):
         return
     if _installs_snapshots(name, first, facts):

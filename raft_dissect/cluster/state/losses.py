@@ -135,3 +135,9 @@ def is_lossy(losses: Iterable[LinkFault], names: set[ServerName], first: Place, 
         and first.time_ns <= loss.last.time_ns + stall_ns
         for loss in losses
     )
+
+
+def has_lossy_leader(facts: ClusterFacts, place: Place) -> bool:
+    """Whether a link of the leader was losing packets at a time. Its links outside the capture may then do so too."""
+    leader, losses = facts.leader_at(place), (fault for fault in facts.link_faults if fault.kind == "loss")
+    return leader is not None and is_lossy(losses, {leader.leader}, place, place)
