@@ -285,3 +285,8 @@ def test_events_do_not_count_the_time_until_the_next_file_as_silence():
 def test_events_do_not_take_a_long_break_for_a_rotation_before_missing_bytes_can_show():
     """Heartbeats are 3 s apart, and the second file begins 50 s after the first has ended."""
     assert "unresponsive" not in run("events", *stored("slow-break")).out
+
+
+def test_events_wait_for_a_new_file_although_another_one_is_being_recorded():
+    """The file of 10.77.0.6 begins 30 s after that of the healthy 10.77.0.1 has ended, and during the leader's."""
+    assert "10.77.0.1 is unresponsive" not in run("events", *stored("third-file")).out

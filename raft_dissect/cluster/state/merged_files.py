@@ -21,12 +21,13 @@ if TYPE_CHECKING:
 def latest_file_ns(evidence: Evidence) -> int:
     """Return when the last file began, unless it continues a rotation; 0 if all began together.
 
-    A file after a pause counts until it has had the time to show missing bytes, which rule out a rotation.
+    Unless another has just ended, a file counts until it has had the time to show what rules out a rotation.
     """
     now_ns, pause_ns = evidence.end.time_ns, evidence.timing.pause_ns
     firsts = sorted(first_ns for first_ns, _ in evidence.files.values())
     young = (first_ns for first_ns in firsts[1:] if first_ns > now_ns - thresholds.BLOCKED_NS)
-    unproven = (ns for ns in young if not evidence.packets_of_others(()).within(ns - pause_ns, ns - 1))
+    lasts = [last_ns for _, last_ns in evidence.files.values()]
+    unproven = (ns for ns in young if not any(ns - pause_ns <= last_ns < ns for last_ns in lasts))
     return max(((evidence.file_starts.last_until(now_ns) or Place(0, 0)).time_ns, *unproven))
 
 
